@@ -7,19 +7,28 @@ extension Metric {
         Metric("matriarch_backup_configured", .gauge, "1 when the cluster has a backup repository.") {
             $0.report.status.backup == nil ? 0 : 1
         },
-        Metric("matriarch_archive_failing", .gauge, "1 while the primary's WAL does not reach the archive.") {
+        Metric("matriarch_archive_failing", .gauge, "1 while WAL archiving on the primary is failing.") {
             $0.report.status.archive.map { $0.failure == nil ? 0 : 1 }
         },
-        Metric("matriarch_archive_waiting_segments", .gauge, "WAL segments that wait for the archiver.") {
+        Metric("matriarch_archive_waiting_segments", .gauge, "WAL segments waiting to be archived.") {
             $0.report.status.archive?.lag.map { Double($0.segments) }
         },
-        Metric("matriarch_archive_lag_seconds", .gauge, "How long the oldest of them has waited.") {
+        Metric(
+            "matriarch_archive_lag_seconds", .gauge,
+            "How long the oldest unarchived WAL segment has been waiting."
+        ) {
             $0.report.status.archive?.lag.map { Double($0.seconds) }
         },
-        Metric("matriarch_archive_rpo_seconds", .gauge, "The most that losing all members would cost now.") {
+        Metric(
+            "matriarch_archive_rpo_seconds", .gauge,
+            "The most seconds of commits that would be lost if all members were lost now."
+        ) {
             $0.report.status.archive?.lag?.rpoSeconds.map(Double.init)
         },
-        failure("matriarch_archive_gap", "1 while the archive lacks WAL after the newest backup.") {
+        failure(
+            "matriarch_archive_gap",
+            "1 while WAL written after the newest backup is missing from the archive."
+        ) {
             $0.record?.gap
         },
         failure("matriarch_backup_failing", "1 when the last backup failed, or the repository can't be read.")
@@ -36,20 +45,20 @@ extension Metric {
         failure("matriarch_backup_verify_failed", "1 when the last restore test failed.") {
             $0.verification?.failure
         },
-        time("matriarch_backup_last_timestamp_seconds", "When the newest backup that can be restored ended.")
-        {
+        time("matriarch_backup_last_timestamp_seconds", "When the newest restorable backup finished.") {
             $0.record?.newest?.ended
         },
-        time("matriarch_backup_last_full_timestamp_seconds", "When the newest full backup ended.") {
+        time("matriarch_backup_last_full_timestamp_seconds", "When the newest full backup finished.") {
             $0.record?.newestFull?.ended
         },
         time(
-            "matriarch_backup_restorable_from_timestamp_seconds", "The earliest time that can be restored.",
+            "matriarch_backup_restorable_from_timestamp_seconds",
+            "The earliest point in time to which the cluster can be restored.",
             isLaterWorse: true
         ) {
             $0.record?.restorableFrom
         },
-        time("matriarch_backup_verify_timestamp_seconds", "When the last restore test ended.") {
+        time("matriarch_backup_verify_timestamp_seconds", "When the last restore test finished.") {
             $0.verification?.ended
         },
     ]
@@ -59,7 +68,10 @@ extension Metric {
         Metric("matriarch_source_following", .gauge, "1 while a standby cluster streams from its source.") {
             $0.report.status.source == nil ? nil : $0.report.status.followsSource ? 1 : 0
         },
-        Metric("matriarch_source_lag_bytes", .gauge, "WAL of the source that the leader has not replayed.") {
+        Metric(
+            "matriarch_source_lag_bytes", .gauge,
+            "WAL of the source cluster that the standby cluster's leader has not replayed yet."
+        ) {
             $0.report.status.source?.lagBytes.map(Double.init)
         },
     ]

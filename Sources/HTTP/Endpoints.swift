@@ -14,8 +14,8 @@ enum Endpoints {
         check("/standby-leader", "/standby_leader", "200 on the leader of a standby cluster") {
             $0.isStandbyLeader
         },
-        check("/replica", "200 on a standby; \(narrowing) narrow it") { $0.isReplica },
-        check("/read-only", "200 where /primary, /standby-leader or /replica is") {
+        check("/replica", "200 on a standby; optional filters: \(narrowing)") { $0.isReplica },
+        check("/read-only", "200 if /primary, /standby-leader or /replica returns 200") {
             $0.isWritable || $0.isStandbyLeader || $0.isReplica
         },
         check("/sync", "/synchronous", "200 on a standby that has every acknowledged commit") {
@@ -25,37 +25,41 @@ enum Endpoints {
         check("/async", "/asynchronous", "200 on an asynchronous standby") {
             $0.isAsynchronous
         },
-        check("/read-only-sync", "/read-only-synchronous", "/sync, and the writable primary") {
+        check("/read-only-sync", "/read-only-synchronous", "200 if /sync or /primary returns 200") {
             $0.isWritable || $0.isSynchronous
         },
-        check("/read-only-quorum", "/quorum, and the writable primary") { $0.isWritable || $0.isCounted },
+        check("/read-only-quorum", "200 if /quorum or /primary returns 200") {
+            $0.isWritable || $0.isCounted
+        },
         check("/health", "200 while the local Postgres runs") { $0.isRunning },
-        check("/liveness", "200 while the agent works, whatever Postgres does") { $0.isAlive },
+        check("/liveness", "200 while the agent is responsive, even if Postgres is down") { $0.isAlive },
         check(
             "/readiness",
-            "200 on the writable primary and on a standby that streams within lag=SIZE; mode=write "
-                + "looks at what was received"
+            "200 on the writable primary and on a standby that streams with a lag of at most lag=SIZE; "
+                + "mode=write measures received instead of replayed WAL"
         ) { $0.isReady },
     ]
 
     private static let narrowing = "lag=SIZE, replication_state=WORD, tag_NAME=VALUE"
 
     private static let documents: [HTTPEndpoint] = [
-        HTTPEndpoint("/patroni", summary: "this node, in the form of Patroni") { report, request in
+        HTTPEndpoint("/patroni", summary: "this node, in Patroni's format") { report, request in
             .json(200, PatroniDocuments.node(report, request.now))
         },
-        HTTPEndpoint("/cluster", summary: "all members, in the form of Patroni") { report, request in
+        HTTPEndpoint("/cluster", summary: "all members, in Patroni's format") { report, request in
             .json(200, encode(PatroniDocuments.cluster(report, request.now)))
         },
-        HTTPEndpoint("/history", summary: "the timelines, in the form of Patroni") { report, _ in
+        HTTPEndpoint("/history", summary: "the timelines, in Patroni's format") { report, _ in
             .json(200, encode(PatroniDocuments.history(report)))
         },
-        HTTPEndpoint("/config", summary: "the cluster-wide settings, in the form of Patroni") { report, _ in
+        HTTPEndpoint("/config", summary: "the cluster-wide settings, in Patroni's format") { report, _ in
             report.config().map { .json(200, encode($0)) } ?? .text(503, "this node has no cluster yet\n")
         },
-        HTTPEndpoint("/flycheck/pg", summary: "Postgres, line by line", answer: FlyChecks.postgres),
-        HTTPEndpoint("/flycheck/vm", summary: "the machine, line by line", answer: FlyChecks.machine),
-        HTTPEndpoint("/flycheck/role", summary: "the role in one word", answer: FlyChecks.role),
+        HTTPEndpoint(
+            "/flycheck/pg", summary: "health checks of Postgres, one per line", answer: FlyChecks.postgres),
+        HTTPEndpoint(
+            "/flycheck/vm", summary: "health checks of the machine, one per line", answer: FlyChecks.machine),
+        HTTPEndpoint("/flycheck/role", summary: "the role of this node, in one word", answer: FlyChecks.role),
         HTTPEndpoint("/status", summary: "the cluster as this node sees it", answer: status),
         HTTPEndpoint("/explain", summary: "why the primary is the primary, and which members could take over")
         {

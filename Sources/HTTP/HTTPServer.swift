@@ -123,7 +123,7 @@ public final class HTTPServer {
     private static func explained(_ error: SystemError, _ address: SocketAddress) -> StartError {
         let advice =
             error.code == EADDRINUSE
-            ? "stop what listens there (ss -ltnp shows it), or set another http_port"
+            ? "stop the process that uses the port (ss -ltnp shows it), or set another http_port"
             : "check listen_address and http_port"
         return StartError(description: "HTTP on \(address): \(error): \(advice)", code: error.code)
     }

@@ -23,7 +23,8 @@ enum LogPlace {
             "/lsn", summary: "the LSN of this node: written on a primary, replayed on a standby",
             question: { request in LogQuestion(target: nil, deadline: request.now + timeout) }),
         HTTPEndpoint(
-            "/lsn/wait", summary: "200 once lsn=0/5000148 is reached here, 504 when not within timeout=2s",
+            "/lsn/wait",
+            summary: "waits until this node reaches an LSN (?lsn=0/5000148&timeout=2s); 504 on timeout",
             question: waiting),
     ]
 

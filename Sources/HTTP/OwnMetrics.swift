@@ -12,19 +12,23 @@ extension Metric {
             let values = [line?.region ?? "", line?.agentVersion ?? "", line?.version ?? ""]
             return [Sample(labels: Array(zip(infoLabels, values)), value: 1)]
         },
-        Metric("matriarch_up", .gauge, "1 while the agent reports in time; 0 when it hangs.") { scrape in
+        Metric(
+            "matriarch_up", .gauge, "1 while the agent updates its status in time; 0 when the agent hangs."
+        ) { scrape in
             scrape.report.isValid(at: scrape.now) ? 1 : 0
         },
-        Metric("matriarch_writable", .gauge, "1 while a write works on this node.") { scrape in
+        Metric("matriarch_writable", .gauge, "1 while this node accepts writes.") { scrape in
             scrape.report.isWritable(at: scrape.now) ? 1 : 0
         },
         Metric(
             "matriarch_lease_left_seconds", .gauge,
-            "How long this primary may go on without hearing from a majority; 0 on every other node."
+            "Time left on the primary's lease: how long it may keep accepting writes "
+                + "without hearing from a majority of voters. 0 on every other node."
         ) { scrape in scrape.seconds(until: scrape.report.leaseUntil) },
         Metric(
             "matriarch_lease_renewal_gap_seconds", .histogram,
-            "How much of its lease this node had used, as primary, when the next renewal came.", labels: []
+            "Seconds of the lease that had elapsed at each renewal, while this node was the primary.",
+            labels: []
         ) { $0.report.renewalGaps?.samples() ?? [] },
         Metric("pg_up", .gauge, "1 while the local Postgres answers the agent's queries.") { scrape in
             scrape.statistics == nil ? 0 : 1
@@ -38,7 +42,8 @@ extension Metric {
             MemberState.allCases.map(\.rawValue)
         ) { scrape in scrape.report.state.rawValue },
         Metric(
-            "matriarch_check_passing", .gauge, "1 for each check of this node that passes.", labels: ["check"]
+            "matriarch_check_passing", .gauge, "1 for each health check of this node that passes.",
+            labels: ["check"]
         ) {
             scrape in
             let failing = scrape.failingChecks
@@ -60,12 +65,16 @@ extension Metric {
         Metric("matriarch_wal_free_bytes", .gauge, "Free space on the file system of this node's WAL.") {
             scrape in scrape.report.own?.walFreeBytes.map(Double.init)
         },
-        Metric("matriarch_disk_used_ratio", .gauge, "How full this node's fullest disk with data or WAL is.")
-        {
+        Metric(
+            "matriarch_disk_used_ratio", .gauge,
+            "Used fraction (0 to 1) of this node's fullest data or WAL disk."
+        ) {
             scrape in scrape.report.own?.diskPercent.map { Double($0) / 100 }
         },
-        Metric("matriarch_disk_read_only", .gauge, "1 while disk_read_only_at refuses applications' writes.")
-        {
+        Metric(
+            "matriarch_disk_read_only", .gauge,
+            "1 while applications cannot write because disk usage has reached disk_read_only_at."
+        ) {
             scrape in scrape.report.status.readOnly == nil ? 0 : 1
         },
     ]
@@ -74,7 +83,8 @@ extension Metric {
 
     private static let cluster = [
         Metric(
-            "matriarch_problem", .gauge, "1 for each alarm, warning and note, without its consequences.",
+            "matriarch_problem", .gauge,
+            "1 for each current alarm, warning and note. Problems that result from another one are omitted.",
             labels: ["kind", "member", "part", "severity"]
         ) { scrape in
             scrape.report.status.problemList.map { problem in
@@ -88,19 +98,24 @@ extension Metric {
         {
             scrape in scrape.report.checks.sample?.horizon.map { Double($0.transactions.value) }
         },
-        Metric("matriarch_term", .gauge, "The newest term that this node knows; each election makes one.") {
+        Metric(
+            "matriarch_term", .gauge,
+            "The latest Raft term that this node knows. Each election increases the term."
+        ) {
             scrape in Double(scrape.report.status.term)
         },
         Metric("matriarch_timeline", .gauge, "The primary's timeline.") { scrape in
             scrape.report.status.timeline.map(Double.init)
         },
-        Metric("matriarch_leader", .gauge, "1 on the node that leads the cluster.") { scrape in
+        Metric("matriarch_leader", .gauge, "1 on the node that is the Raft leader.") { scrape in
             scrape.report.status.leader == scrape.report.status.node ? 1 : 0
         },
         Metric("matriarch_paused", .gauge, "1 while automatic failover is paused.") {
             scrape in scrape.report.status.paused ? 1 : 0
         },
-        Metric("matriarch_voters", .gauge, "Members that vote.") { scrape in Double(scrape.voters.count) },
+        Metric("matriarch_voters", .gauge, "Number of voting members.") { scrape in
+            Double(scrape.voters.count)
+        },
         Metric("matriarch_voters_reachable", .gauge, "Voters that are reachable, as this node sees it.") {
             scrape in
             Double(scrape.voters.count(where: \.reachable))
@@ -129,11 +144,11 @@ extension Metric {
         },
         ofMembers(
             "matriarch_member_serving",
-            "1 for each member that takes writes, streams or is a working witness."
+            "1 for each member that accepts writes, is a streaming standby, or is a working witness."
         ) {
             $0.serving ? 1 : 0
         },
-        ofMembers("matriarch_member_ready", "1 for each member that has proven that it is ready.") {
+        ofMembers("matriarch_member_ready", "1 for each member that passes its readiness checks.") {
             $0.notReady.isEmpty ? 1 : 0
         },
         ofMembers("matriarch_member_lag_bytes", "Replication lag: WAL that the member has not replayed yet.")
@@ -143,8 +158,10 @@ extension Metric {
         ofMembers("matriarch_member_lag_seconds", "Replication lag: replay delay, measured by the primary.") {
             $0.lagSeconds
         },
-        ofMembers("matriarch_member_replay_seconds", "Expected time to replay the WAL that a standby holds.")
-        {
+        ofMembers(
+            "matriarch_member_replay_seconds",
+            "Estimated time that a standby needs to replay the WAL it has received."
+        ) {
             $0.replaySeconds
         },
     ]
@@ -152,7 +169,7 @@ extension Metric {
     private static let events = [
         Metric(
             "matriarch_takeovers_total", .counter,
-            "How often this node began to take writes since its agent started.", labels: ["cause"]
+            "Times this node became the writable primary since its agent started.", labels: ["cause"]
         ) { $0.report.takeovers.causeSamples },
         Metric(
             "matriarch_takeover_phase_seconds", .histogram, "How long each phase of a takeover took.",
@@ -164,21 +181,25 @@ extension Metric {
         Metric("matriarch_proxy_sessions", .gauge, "Clients that are connected to this node's proxy.") {
             $0.report.proxy.map { Double($0.sessions) }
         },
-        Metric("matriarch_proxy_held", .gauge, "Clients that the proxy holds until there is a server.") {
+        Metric(
+            "matriarch_proxy_held", .gauge,
+            "Clients that are waiting in the proxy for a server to become available."
+        ) {
             $0.report.proxy.map { Double($0.held) }
         },
-        Metric("matriarch_proxy_accepted_total", .counter, "Connections taken since the proxy started.") {
+        Metric("matriarch_proxy_accepted_total", .counter, "Connections accepted since the proxy started.") {
             $0.report.proxy.map { Double($0.accepted) }
         },
-        Metric("matriarch_proxy_cut_total", .counter, "Sessions ended because the primary changed.") {
+        Metric("matriarch_proxy_cut_total", .counter, "Sessions terminated because the primary changed.") {
             $0.report.proxy.map { Double($0.cut) }
         },
         Metric(
-            "matriarch_proxy_kept_sessions", .gauge, "Sessions that the proxy follows in order to move them."
+            "matriarch_proxy_kept_sessions", .gauge,
+            "Sessions whose state the proxy tracks so that it can move them to a new primary."
         ) {
             $0.report.proxy.map { Double($0.kept) }
         },
-        Metric("matriarch_proxy_moved_total", .counter, "Sessions that went on at a new primary.") {
+        Metric("matriarch_proxy_moved_total", .counter, "Sessions that were moved to a new primary.") {
             $0.report.proxy.map { Double($0.moved) }
         },
         Metric(

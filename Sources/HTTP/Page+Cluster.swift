@@ -33,7 +33,7 @@ extension Page {
             <span class="role">\(role(line, isPrimary))</span>
             <h3><a id="to-\(line.name)" href="\(address(line))">\(line.name)</a></h3>
             <p>\(doing(line, isPrimary))</p>
-            <p class="soft">\(line.voter ? "votes" : "no vote")\(version)</p>
+            <p class="soft">\(line.voter ? "voter" : "non-voter")\(version)</p>
             <div class="curve"></div></li>
 
             """
@@ -65,10 +65,10 @@ extension Page {
             return line.ageMilliseconds.map { "last seen \(age($0)) ago" }
                 ?? "not seen since this agent started"
         }
-        if isPrimary { return report.status.writable ? "takes writes" : "takes no writes" }
+        if isPrimary { return report.status.writable ? "accepts writes" : "does not accept writes" }
         switch line.role {
-        case .witness: return "holds no data, and votes"
-        case .proxy: return "leads clients to the cluster"
+        case .witness: return "votes in elections, but holds no data"
+        case .proxy: return "routes clients to the cluster"
         case .replica where line.serving:
             let behind = line.lagBytes.map { $0 == 0 ? "up to date" : "\($0.byteSize) behind" }
             return "follows \(upstream(line) ?? "the primary"), \(behind ?? "lag not known")"
@@ -105,7 +105,7 @@ extension Page {
 
                 """
         }
-        let list: HTML = newest.isEmpty ? "<p class=\"soft\">Nothing yet.</p>" : "<ol>\(newest)</ol>"
-        return "<section id=\"events\"><h2>What happened</h2>\(list)</section>"
+        let list: HTML = newest.isEmpty ? "<p class=\"soft\">No events yet.</p>" : "<ol>\(newest)</ol>"
+        return "<section id=\"events\"><h2>Recent events</h2>\(list)</section>"
     }
 }

@@ -14,7 +14,7 @@ extension Page {
 
     private func candidate(_ member: Explanation.Candidate, _ told: Explanation) -> HTML {
         let leads = member.name == told.primary
-        let verdict = leads ? "leads" : member.canLead ? "yes" : "no"
+        let verdict = leads ? "current primary" : member.canLead ? "yes" : "no"
         let reasons = leads ? told.reasons : member.reasons
         let why = reasons.isEmpty ? "" : ": " + reasons.joined(separator: "; ")
         return "<div><dt>\(member.name)</dt><dd>\(verdict)\(why)</dd></div>"

@@ -36,7 +36,7 @@ struct Page {
         <noscript><meta http-equiv="refresh" content="5"></noscript>
         </head>
         <body>
-        <a class="skip" href="#members">To the members</a>
+        <a class="skip" href="#members">Skip to the members</a>
         <header><p>Cluster <strong>\(status.cluster)</strong>, as <strong>\(status.node)</strong> sees it</p>
         <p id="pulse" class="still">\(WallClock.iso8601().prefix(19)) UTC</p></header>
         <main>
@@ -48,7 +48,7 @@ struct Page {
         \(events)
         </main>
         <footer><a href="/status">status</a> <a href="/metrics">metrics</a> <a href="/events">events</a>
-        Nothing can be changed here: that is what <code>matriarch</code> is for.</footer>
+        This page is read-only. Use the <code>matriarch</code> command to make changes.</footer>
         </body>
         </html>
 
@@ -67,22 +67,24 @@ struct Page {
         guard isValid else {
             return Verdict(
                 tone: "bad", title: "The agent of \(status.node) hangs",
-                text: "It has not reported in time. Ask another member; restart matriarchd here.")
+                text: "The agent has not updated its status in time. Open this page on another member, "
+                    + "and restart matriarchd on \(status.node).")
         }
         if let target = status.switchoverTo {
             return Verdict(
-                tone: "wait", title: "\(target) takes over",
-                text: "A planned switchover: writes wait a moment.")
+                tone: "wait", title: "\(target) is becoming the primary",
+                text: "A planned switchover is in progress. Writes are paused briefly.")
         }
         if let summary = status.sourceSummary {
             return Verdict(
-                tone: status.followsSource ? "good" : "bad", title: "A standby cluster: reads only",
-                text: "Until it is promoted: \(summary).")
+                tone: status.followsSource ? "good" : "bad", title: "This is a read-only standby cluster",
+                text: "It accepts no writes until it is promoted. Current state: \(summary).")
         }
         guard let primary = status.primary else {
             return Verdict(
-                tone: "bad", title: "Writes wait: there is no primary",
-                text: "Port 5432 holds new clients for a while, and then refuses them.")
+                tone: "bad", title: "Writes are waiting: there is no primary",
+                text: "New connections to port 5432 wait for a primary, "
+                    + "and are refused if none is available in time.")
         }
         guard isWritable else {
             return Verdict(
@@ -136,8 +138,8 @@ struct Page {
         return """
             <dl id="facts" class="facts">\(lease)
             <div><dt>Voters reachable</dt><dd>\(there) of \(voters.count)</dd></div>
-            <div><dt>Voters that may still fail</dt><dd>\(spare(there, of: voters.count))</dd></div>
-            <div><dt>Term</dt><dd>\(status.term)</dd></div>
+            <div><dt>Voter failures still tolerated</dt><dd>\(spare(there, of: voters.count))</dd></div>
+            <div><dt>Election term</dt><dd>\(status.term)</dd></div>
             <div><dt>Timeline</dt><dd>\(status.timeline.map(String.init) ?? "none yet")</dd></div>
             \(newestBackup)</dl>
             """
@@ -160,7 +162,7 @@ struct Page {
         let left = Figures.fixed(leaseLeft, 1)
         let whole = Figures.fixed(report.leaseSeconds, 1)
         return """
-            <div><dt>Lease, renewed by a majority</dt><dd><meter id="lease" min="0" max="\(whole)" low="\
+            <div><dt>Time left on the primary's lease</dt><dd><meter id="lease" min="0" max="\(whole)" low="\
             \(Figures.fixed(report.leaseSeconds / 2, 1))" value="\(left)" data-left="\(left)"></meter>\
             <span id="lease-left">\(left) s</span></dd></div>
             """

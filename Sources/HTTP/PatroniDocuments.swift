@@ -48,7 +48,8 @@ enum PatroniDocuments {
     private static func reason(_ report: HTTPReport, _ now: Instant) -> String? {
         if !report.isValid(at: now) { return HTTPReport.silence }
         if report.role == .primary, !report.isWritable(at: now) {
-            return report.reason ?? "the primary may not write: its lease has expired, or it is not open yet"
+            return report.reason
+                ?? "the primary does not accept writes: its lease has expired, or writes are not enabled yet"
         }
         return report.reason
     }

@@ -72,13 +72,14 @@ struct PostgresView: Sendable {
     private static let writer = PostgresView(
         prefix: "pg_stat_bgwriter", labels: [],
         columns: [
-            Column("checkpoints_timed", .counter, "Checkpoints that were due by time."),
-            Column("checkpoints_req", .counter, "Checkpoints that were asked for."),
+            Column("checkpoints_timed", .counter, "Scheduled checkpoints (checkpoint_timeout)."),
+            Column("checkpoints_req", .counter, "Requested checkpoints."),
             Column("checkpoint_write_time", .counter, "Milliseconds spent writing files in checkpoints."),
             Column("checkpoint_sync_time", .counter, "Milliseconds spent flushing files in checkpoints."),
             Column("buffers_checkpoint", .counter, "Buffers written by checkpoints."),
             Column("buffers_clean", .counter, "Buffers written by the background writer."),
-            Column("maxwritten_clean", .counter, "Times the background writer stopped at its limit."),
+            Column(
+                "maxwritten_clean", .counter, "Times that cleaning stopped at bgwriter_lru_maxpages."),
             Column("buffers_backend", .counter, "Buffers that sessions had to write themselves."),
             Column("buffers_backend_fsync", .counter, "Times a session had to flush a file itself."),
             Column("buffers_alloc", .counter, "Buffers allocated."),
@@ -105,16 +106,16 @@ struct PostgresView: Sendable {
             Column("xact_commit", .counter, "Transactions committed."),
             Column("xact_rollback", .counter, "Transactions rolled back."),
             Column("blks_read", .counter, "Blocks read from files."),
-            Column("blks_hit", .counter, "Blocks found in Postgres's own cache."),
-            Column("tup_returned", .counter, "Rows that scans went through."),
+            Column("blks_hit", .counter, "Blocks found in shared buffers."),
+            Column("tup_returned", .counter, "Rows read by scans."),
             Column("tup_fetched", .counter, "Rows fetched by queries."),
             Column("tup_inserted", .counter, "Rows inserted."),
             Column("tup_updated", .counter, "Rows updated."),
             Column("tup_deleted", .counter, "Rows deleted."),
-            Column("conflicts", .counter, "Queries cancelled because replay was in their way."),
-            Column("temp_files", .counter, "Temporary files made by queries."),
+            Column("conflicts", .counter, "Queries cancelled because of conflicts with recovery."),
+            Column("temp_files", .counter, "Temporary files created by queries."),
             Column("temp_bytes", .counter, "Bytes written to temporary files."),
-            Column("deadlocks", .counter, "Deadlocks found."),
+            Column("deadlocks", .counter, "Deadlocks detected."),
             Column("blk_read_time", .counter, "Milliseconds spent reading (with track_io_timing)."),
             Column("blk_write_time", .counter, "Milliseconds spent writing (with track_io_timing)."),
             Column(
@@ -125,11 +126,12 @@ struct PostgresView: Sendable {
     private static let conflicts = PostgresView(
         prefix: "pg_stat_database_conflicts", labels: ["datid", "datname"],
         columns: [
-            Column("confl_tablespace", .counter, "Queries cancelled by replay: a tablespace was dropped."),
-            Column("confl_lock", .counter, "Queries cancelled by replay: it needed their lock."),
-            Column("confl_snapshot", .counter, "Queries cancelled by replay: it removes rows they may see."),
-            Column("confl_bufferpin", .counter, "Queries cancelled by replay: they held a buffer."),
-            Column("confl_deadlock", .counter, "Queries cancelled by replay: a deadlock with it."),
+            Column(
+                "confl_tablespace", .counter, "Queries cancelled in recovery: dropped tablespace."),
+            Column("confl_lock", .counter, "Queries cancelled in recovery: lock timeout."),
+            Column("confl_snapshot", .counter, "Queries cancelled in recovery: old snapshot."),
+            Column("confl_bufferpin", .counter, "Queries cancelled in recovery: pinned buffer."),
+            Column("confl_deadlock", .counter, "Queries cancelled in recovery: deadlock."),
         ], source: "pg_stat_database_conflicts order by datid")
 
     private static let standbys = PostgresView(
@@ -139,7 +141,8 @@ struct PostgresView: Sendable {
         ],
         columns: [
             Column(
-                "pg_current_wal_lsn_bytes", .gauge, "The current WAL position, in bytes; none on a standby.",
+                "pg_current_wal_lsn_bytes", .gauge,
+                "The current WAL position, in bytes; absent on a standby.",
                 as: "pg_wal_lsn_diff(p.lsn, '0/0')"),
             Column(
                 "pg_wal_lsn_diff", .gauge, "Bytes of WAL that this standby has not replayed yet.",
@@ -159,7 +162,8 @@ struct PostgresView: Sendable {
         prefix: "pg_replication", labels: [],
         columns: [
             Column(
-                "lag", .gauge, "Seconds since the newest transaction that was replayed here; 0 on a primary.",
+                "lag", .gauge,
+                "Age in seconds of the last transaction that this node replayed; 0 on a primary.",
                 as: """
                     case when pg_is_in_recovery()
                     then greatest(0, extract(epoch from now() - pg_last_xact_replay_timestamp())) else 0 end

@@ -115,7 +115,9 @@ public struct ClusterAuthority: Sendable {
         _ what: String, room: Int = 4096, _ write: (UnsafeMutablePointer<CChar>, Int32) -> Int32
     ) throws(Failure) -> String {
         var out = [CChar](repeating: 0, count: room)
-        guard write(&out, Int32(room)) == 1 else { throw Failure(description: "OpenSSL can't make \(what)") }
+        guard write(&out, Int32(room)) == 1 else {
+            throw Failure(description: "OpenSSL can't create \(what)")
+        }
         return String(terminated: out)
     }
 

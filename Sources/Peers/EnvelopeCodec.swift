@@ -33,7 +33,7 @@ public enum EnvelopeCodec {
     private static func explanation(of error: DecodingError) -> String {
         switch error {
         case .keyNotFound(let key, let context): "\(path(context)) has no \(key.stringValue)"
-        case .typeMismatch(let type, let context): "\(path(context)) is no \(type)"
+        case .typeMismatch(let type, let context): "\(path(context)) is not of type \(type)"
         case .valueNotFound(let type, let context): "\(path(context)) is null instead of a \(type)"
         case .dataCorrupted(let context): "\(path(context)) cannot be understood"
         @unknown default: "not an envelope"

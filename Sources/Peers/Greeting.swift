@@ -55,36 +55,42 @@ public enum RefusalReason: Hashable, Sendable, CustomStringConvertible {
     public var description: String {
         switch self {
         case .otherSecret:
-            "its cluster secret is not ours; copy the secret file of this cluster to it if it belongs here"
+            "its cluster secret is not ours; if that node belongs to this cluster, "
+                + "copy this cluster's secret file to it"
         case .retiredSecret(let file, let node):
-            "its cluster secret was rotated and is no longer valid; if it belongs here, copy \(file) from "
-                + "\(node) to its cluster_secret_file and restart its matriarchd"
+            "its cluster secret was rotated and is no longer valid; if that node belongs to this cluster, "
+                + "copy \(file) from \(node) to its cluster_secret_file and restart its matriarchd"
         case .ownSecretRetired:
-            "it says that our cluster secret was rotated; copy its cluster_secret_file to this node and "
-                + "restart matriarchd (if that file is the old one, its log names the right one)"
+            "that node reports that our cluster secret was rotated; copy its cluster_secret_file to this "
+                + "node and restart matriarchd (if that file still holds the old secret, "
+                + "that node's log shows which file to copy)"
         case .proofRefused(let why):
-            "it does not accept our proof (\(why)); both nodes need the same cluster secret, or "
-                + "certificates of one authority"
-        case .noSecret: "it offers no cluster secret; is this the peer port of an agent?"
-        case .noCertificate: "it offers neither our cluster secret nor a certificate"
+            "that node rejected this node's credentials (\(why)); both nodes need the same cluster secret, "
+                + "or certificates from the same CA"
+        case .noSecret: "the other side presented no cluster secret; is it a Matriarch agent's peer port?"
+        case .noCertificate: "that node presented neither this cluster's secret nor a certificate"
         case .otherCertificate(let why):
-            "its certificate is rejected: \(why); an authority in tls_ca_file must have signed it"
+            "its certificate is rejected: \(why); the certificate must be signed by a CA in tls_ca_file"
         case .namesAnother(let name):
-            "it says that it is '\(name)', and its certificate names another; it must name its node_name"
+            "that node calls itself '\(name)', but its certificate has another name; "
+                + "the certificate must be issued for its node_name"
         case .revoked(let name):
-            "the certificate of '\(name)' was revoked when it was removed; it needs one with a new key"
+            "the certificate of '\(name)' was revoked when it was removed from the cluster; "
+                + "that node needs a certificate with a new key"
         case .otherCluster(let theirs, let ours):
-            "its cluster_name is '\(theirs)', ours is '\(ours)'"
+            "its cluster_name is '\(theirs)', but this node's is '\(ours)'"
         case .ownName(let name, let instance):
-            "it says that it is '\(name)' too (instance \(instance)); node_name must be unique in a cluster"
+            "that node is also named '\(name)' (instance \(instance)); node_name must be unique in a cluster"
         case .otherName(let expected, let found):
-            "'\(found)' answers where '\(expected)' should; is the address right?"
+            "expected node '\(expected)' at this address, but '\(found)' answered; is the address right?"
         case .otherVersions(let theirs, let ours):
-            "it speaks peer protocol \(spoken(theirs)), this node \(spoken(ours)): upgrade matriarchd "
-                + (theirs.upperBound < ours.lowerBound ? "there" : "on this node") + ", one version at a time"
+            "it speaks peer protocol \(spoken(theirs)), but this node speaks \(spoken(ours)): "
+                + "upgrade matriarchd "
+                + (theirs.upperBound < ours.lowerBound ? "on that node" : "on this node")
+                + ", one version at a time"
         case .malformed(let what): "it violated the peer protocol: \(what)"
-        case .tooManyLinks(let limit): "there are \(limit) incoming links already"
-        case .refusedByPeer(let text): "it refused us: \(text)"
+        case .tooManyLinks(let limit): "the limit of \(limit) incoming peer connections is reached"
+        case .refusedByPeer(let text): "that node refused the connection: \(text)"
         }
     }
 }
@@ -153,13 +159,14 @@ enum Farewell {
         switch reason {
         case .otherCluster(let theirs, let ours): "your cluster_name is '\(theirs)', mine is '\(ours)'"
         case .ownName(let name, _): "I am '\(name)' myself; node_name must be unique in a cluster"
-        case .otherName(let expected, let found): "you are '\(found)'; I was looking for '\(expected)'"
+        case .otherName(let expected, let found):
+            "you are '\(found)'; I expected '\(expected)' at your address"
         case .otherVersions(let theirs, let ours):
-            "you speak peer protocol \(spoken(theirs)), I \(spoken(ours)): upgrade matriarchd "
+            "you speak peer protocol \(spoken(theirs)), I speak \(spoken(ours)): upgrade matriarchd "
                 + (theirs.upperBound < ours.lowerBound ? "on your node" : "on mine")
-        case .tooManyLinks(let limit): "I have \(limit) incoming links already"
+        case .tooManyLinks(let limit): "I have reached my limit of \(limit) incoming peer connections"
         case .malformed(let what): "you sent \(what)"
-        case .namesAnother(let name): "you say that you are '\(name)', and your certificate names another"
+        case .namesAnother(let name): "you say that you are '\(name)', but your certificate has another name"
         case .retiredSecret(let file, let node):
             "your cluster secret was rotated and is no longer valid; copy \(file) from \(node) to your "
                 + "cluster_secret_file and restart matriarchd"

@@ -15,7 +15,7 @@ enum LinkEnd: Equatable, CustomStringConvertible {
         switch self {
         case .lost(let reason): reason
         case .refused(let reason): "\(reason)"
-        case .oneself: "the address is our own"
+        case .oneself: "the address belongs to this node"
         case .dropped: "no longer needed"
         }
     }
@@ -160,7 +160,7 @@ final class Link {
             _ = queue.push(hello.encoded, key: nil)
         case .wantsRead: isWriteBlocked = false
         case .wantsWrite: isWriteBlocked = true
-        case .closed: end(.lost("closed during the handshake"))
+        case .closed: end(.lost("the connection was closed during the handshake"))
         case .failed(let failure): fail(failure)
         }
     }
@@ -171,7 +171,7 @@ final class Link {
         }
         guard frame.version == Frame.greetingVersion else {
             let known = Frame.greetingVersion
-            return refuse(.malformed("a hello in version \(frame.version); only \(known) is known here"))
+            return refuse(.malformed("a hello in version \(frame.version); this node knows only \(known)"))
         }
         let hello: Hello
         do {
@@ -233,8 +233,8 @@ final class Link {
         guard frame.kind == .message, frame.version == peer.version else {
             return refuse(
                 .malformed(
-                    "a frame of kind \(frame.kind), version \(frame.version), after its hello; agreed on "
-                        + "were messages in version \(peer.version)"))
+                    "a frame of kind \(frame.kind), version \(frame.version), after its hello; expected "
+                        + "were messages in the agreed version \(peer.version)"))
         }
         owner.received(frame.payload, on: self, from: peer)
     }

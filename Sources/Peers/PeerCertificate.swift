@@ -17,7 +17,8 @@ public struct PeerCertificate: Sendable {
             switch self {
             case .files(let certificate, _, _): "put a new certificate into \(certificate)"
             case .authority(let key, let authorities):
-                "see that \(key) can be read and that its certificate in \(authorities) is valid for longer"
+                "make sure that \(key) can be read, and that its CA certificate in \(authorities) "
+                    + "is not about to expire"
             case .secret: "restart matriarchd"
             }
         }
@@ -57,7 +58,7 @@ public struct PeerCertificate: Sendable {
         do {
             (pair, authorities) = try Self.obtain(source, for: holder, at: now)
         } catch let failure as Authority.Trouble {
-            throw CertificateError(source, holder.name, failure: failure.code, reason: "it can't sign")
+            throw CertificateError(source, holder.name, failure: failure.code, reason: "signing failed")
         }
         let context = try TLSContext(proof: Proof(certificate: self))
         end = context.end ?? 0

@@ -72,7 +72,7 @@ extension PeerNetwork {
         resolver.resolve(group.endpoint.host, port: group.endpoint.port) { [weak self, weak group] answer in
             guard let self, let group, !self.isClosed, self.groups[group.endpoint] === group else { return }
             if let failure = answer.failure, group.failure != failure {
-                Log.info("peers not found by name", [("reason", failure)])
+                Log.info("cannot resolve the host name of a peer", [("reason", failure)])
             }
             group.failure = answer.failure
             self.found(answer.addresses, for: group)

@@ -13,7 +13,7 @@ extension PeerNetwork {
             socket: socket, direction: direction, remote: remote, isConnected: isConnected,
             tls: context ?? tls, local: local, limits: limits, owner: self)
         guard let link else {
-            Log.error("peers: no memory for a link", [("address", remote)])
+            Log.error("out of memory for a peer connection", [("address", remote)])
             return nil
         }
         do {
@@ -23,7 +23,9 @@ extension PeerNetwork {
             }
             return link
         } catch {
-            Log.error("peers: cannot watch a link", [("address", remote), ("reason", error.reason)])
+            Log.error(
+                "cannot add a peer connection to the event loop",
+                [("address", remote), ("reason", error.reason)])
             Glibc.close(socket)
             return nil
         }
@@ -43,7 +45,7 @@ extension PeerNetwork {
     /// Ends a link whose other side has not said hello by then.
     func setGreetingDeadline(of link: Link) {
         let limit = limits.handshake
-        setDeadline(of: link, limit) { $0.end(.lost("no hello within \(limit)")) }
+        setDeadline(of: link, limit) { $0.end(.lost("the peer sent no hello message within \(limit)")) }
     }
 
     private func setDeadline(of link: Link, _ limit: Duration, _ handler: @escaping (Link) -> Void) {
@@ -144,7 +146,7 @@ extension PeerNetwork: LinkOwner {
         if let address = dialer.dialled { dialer.succeeded(at: address, after: dialer.lastAttempt?.elapsed) }
         dialer.openedAt = BootClock.now()
         guard let twin = dialers.values.first(where: { $0 !== dialer && $0.isLinked(to: peer) }) else {
-            Log.info("peer linked", [("peer", peer.name), ("address", link.remote)])
+            Log.info("peer connected", [("peer", peer.name), ("address", link.remote)])
             delegate?.connected(peer, via: link.direction)
             return
         }

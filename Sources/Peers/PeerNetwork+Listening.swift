@@ -103,11 +103,12 @@ extension PeerNetwork {
     private func makeRoom(for host: String) {
         let sameHost = strangers.filter { $0.host == host }
         if sameHost.count >= limits.strangersPerAddress {
-            sameHost.first?.link.end(.lost("made room for a newer connection from its address"))
+            sameHost.first?.link.end(
+                .lost("closed to make room for a newer connection from the same address"))
         }
         if strangers.count >= limits.strangers {
             let oldest = strangers.first { !isDialled($0.host) } ?? strangers.first
-            oldest?.link.end(.lost("made room for a newer connection"))
+            oldest?.link.end(.lost("closed to make room for a newer connection"))
         }
     }
 }

@@ -231,6 +231,6 @@ public struct PeerListenError: Error, Equatable, Sendable, CustomStringConvertib
     public var description: String {
         guard isInUse else { return "cannot listen for peers on \(endpoint): \(reason)" }
         return "peer port \(endpoint.port) on \(endpoint.host) is in use; "
-            + "is another agent running? else set peer_port to a free one"
+            + "is another agent running? If not, set peer_port to a free port"
     }
 }

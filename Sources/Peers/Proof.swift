@@ -27,11 +27,11 @@ public struct CertificateError: Error, Equatable, Sendable, CustomStringConverti
         case .authority(let keyPath, let authoritiesPath):
             (key, authorities) = ("tls_ca_key_file = '\(keyPath)'", "tls_ca_file = '\(authoritiesPath)'")
             description =
-                "\(key) gives '\(name)' no certificate (\(reason)): it must be the private key, in PEM form "
-                + "and without a password, of an authority in \(authorities)"
+                "\(key): cannot issue a certificate for '\(name)' (\(reason)); the file must hold the "
+                + "private key, in PEM form and without a password, of a CA in \(authorities)"
             return
         case .secret:
-            description = "the cluster's secret gives '\(name)' no certificate: \(reason)"
+            description = "cannot issue a certificate for '\(name)' from the cluster secret: \(reason)"
             return
         }
         description =
@@ -39,14 +39,14 @@ public struct CertificateError: Error, Equatable, Sendable, CustomStringConverti
             case PEER_TLS_BAD_CERTIFICATE.rawValue:
                 "\(own): it must begin with this node's certificate in PEM form (\(reason))"
             case PEER_TLS_BAD_KEY.rawValue:
-                "\(key): it must be a private key in PEM form that no password protects (\(reason))"
+                "\(key): it must be a private key in PEM form, without a password (\(reason))"
             case PEER_TLS_OTHER_KEY.rawValue: "\(key): it is not the key of \(own)"
             case PEER_TLS_BAD_AUTHORITIES.rawValue:
-                "\(authorities): it must hold the certificate of the members' authority in PEM form"
+                "\(authorities): it must hold the members' CA certificate in PEM form"
             case PEER_TLS_NOT_TRUSTED.rawValue:
-                "\(own): peers would not accept it: \(reason); it must be signed by an authority in "
-                    + "\(authorities), for clients and servers"
-            default: "\(own): it must name node_name, '\(name)', and names another"
+                "\(own): peers would not accept it: \(reason); it must be signed by a CA in "
+                    + "\(authorities), and be valid for both client and server authentication"
+            default: "\(own): the certificate must be issued for node_name '\(name)', but has another name"
             }
     }
 }

@@ -182,19 +182,20 @@ public struct SecretError: Error, Equatable, Sendable, CustomStringConvertible {
         case .missing:
             "no such file; make one with `matriarch secret create`, or copy it from another node"
         case .exists:
-            "exists already and is left as it is; a cluster has one secret, the same on every node"
+            "already exists and was not changed; a cluster has one secret, the same on every node"
         case .notAFile: "is not a regular file"
         case .noHeader: "must begin with the line \"\(ClusterSecret.header)\"; is this the right file?"
         case .notHexadecimal: "must hold only hexadecimal digits after its first line"
         case .unreadable(let reason): "cannot be read: \(reason); must be readable by the user of the agent"
         case .notPermitted(let reason):
-            "may not be written by this user: \(reason); run it as root, or name another file with --output"
+            "this user may not write the file: \(reason); run the command as root, "
+                + "or choose another file with --output"
         case .unwritable(let reason): "cannot be written: \(reason)"
         case .owner(let owner, let rightful):
-            "belongs to user \(owner); must belong to user \(rightful), who runs this, or to root"
+            "belongs to user \(owner); must belong to user \(rightful), who runs this program, or to root"
         case .mode(let mode):
             "has mode 0\(String(mode, radix: 8)); group and others must have no access: chmod 0600"
-        case .version(let line): "says \"\(line)\"; this agent reads version 1"
+        case .version(let line): "begins with \"\(line)\", but this agent reads only version 1"
         case .length(let digits):
             "holds \(digits) hexadecimal digits; must be \(ClusterSecret.byteCount * 2)"
         }

@@ -20,13 +20,13 @@ struct AddressMemory {
                 let addresses = words.dropFirst().compactMap { SocketAddress(host: $0, port: 0) }
                 guard let name = words.first, !addresses.isEmpty, addresses.count == words.count - 1 else {
                     Log.warning(
-                        "an invalid line of the last known peer addresses is ignored", [("file", path)])
+                        "ignoring an invalid line in the file of last known peer addresses", [("file", path)])
                     continue
                 }
                 known[name] = addresses
             }
         } catch {
-            Log.warning("the last known addresses can't be read", [("reason", "\(error)")])
+            Log.warning("the file of last known peer addresses can't be read", [("reason", "\(error)")])
         }
     }
 

@@ -37,7 +37,9 @@ public final class BackgroundJob: Sendable {
         var pending = Optional(done)
         let fail = { (text: String) in pending.take()?(.failure(Failure(text))) }
         if let limit, limit.isReached {
-            loop.after(.zero) { [name] in fail("\(limit.most) earlier runs of the \(name) have not ended") }
+            loop.after(.zero) { [name] in
+                fail("\(limit.most) earlier runs of the \(name) job are still running")
+            }
             return
         }
         let end = LoopConfined(value: { (result: Result<Value, any Error>) in
@@ -55,7 +57,7 @@ public final class BackgroundJob: Sendable {
         }
         limit?.running += 1
         guard let timeout else { return }
-        loop.after(timeout) { [name] in fail("the \(name) did not end within \(timeout)") }
+        loop.after(timeout) { [name] in fail("the \(name) job did not finish within \(timeout)") }
     }
 }
 

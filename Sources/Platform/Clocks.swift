@@ -86,7 +86,8 @@ public enum SecureRandom {
                 getrandom(buffer.baseAddress.map { $0 + filled }, count - filled, 0)
             }
             if got < 0, errno != EINTR {
-                fatalError("getrandom failed with \(errno): no randomness, no secrets")
+                fatalError(
+                    "getrandom failed with \(errno): secrets cannot be generated without random numbers")
             }
             filled += max(0, got)
         }

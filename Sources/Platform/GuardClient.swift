@@ -216,7 +216,7 @@ public final class GuardLink {
         let deadline = BootClock.now() + timeout
         let timer = loop.at(deadline) { [weak self] in self?.expire(at: deadline) }
         pending.append(Pending(timer: timer, deadline: deadline, completion: completion))
-        guard fd >= 0 else { return loseSoon(.gone("the connection was lost before")) }
+        guard fd >= 0 else { return loseSoon(.gone("the connection had already been lost")) }
         if pending.count > Self.pendingLimit { return loseSoon(.silent) }
         do {
             try GuardClient.send(request, to: fd)
@@ -227,7 +227,7 @@ public final class GuardLink {
 
     /// Ends the connection on our side; pending requests fail.
     public func close() {
-        tearDown(.gone("closed by us"))
+        tearDown(.gone("this process closed the connection"))
     }
 
     /// It may be we who were held up, with the answer long there: that must not cost a healthy Postgres.

@@ -35,7 +35,7 @@ public enum ProcessTable {
         public let processes: [Entry]
         public var description: String {
             let list = processes.map { "\($0.pid) (\($0.command), state \($0.state), uid \($0.uid))" }
-            return "processes in \(directory) cannot be ended: \(list.joined(separator: ", "))"
+            return "processes in \(directory) cannot be terminated: \(list.joined(separator: ", "))"
         }
     }
 

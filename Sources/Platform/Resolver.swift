@@ -79,7 +79,7 @@ public final class Resolver {
     private func remember(_ host: String, _ addresses: [SocketAddress]) {
         guard let content = memory?.learn(host, addresses), let path = memory?.path else { return }
         let warn: (String) -> Void = {
-            Log.warning("addresses are not kept for the next start", [("reason", $0)])
+            Log.warning("cannot save the resolved peer addresses for the next start", [("reason", $0)])
         }
         do {
             try worker.submit {

@@ -40,7 +40,7 @@ public struct ServiceUser {
 
     public func asRoot<Value>(_ work: () throws -> Value) throws -> Value {
         try system("seteuid") { seteuid(0) }
-        defer { if seteuid(uid) != 0 { fatalError("root's rights can't be given up") } }
+        defer { if seteuid(uid) != 0 { fatalError("cannot drop root privileges") } }
         return try work()
     }
 
@@ -50,7 +50,7 @@ public struct ServiceUser {
         let (count, group) = (getgroups(Int32(groups.count), &groups), getegid())
         defer {
             if seteuid(0) != 0 || setegid(group) != 0 || setgroups(Int(max(0, count)), groups) != 0 {
-                Log.warning("root's rights can't be taken back")
+                Log.warning("cannot regain root privileges")
             }
         }
         try takeGroups()

@@ -238,7 +238,7 @@ public enum Sockets {
 
     private static func make(_ address: SocketAddress, _ kind: Kind) throws(SystemError) -> Int32 {
         if case .unix(let path) = address, path.utf8.count > SocketAddress.unixPathLimit {
-            let rule = "\(path): a socket's path has at most \(SocketAddress.unixPathLimit) bytes"
+            let rule = "\(path): a socket's path may have at most \(SocketAddress.unixPathLimit) bytes"
             throw SystemError(call: "socket", code: ENAMETOOLONG, detail: rule)
         }
         let fd = try system("socket", "\(address)") { socket(address.family, kind.type, 0) }

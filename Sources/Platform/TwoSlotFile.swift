@@ -130,15 +130,17 @@ public struct TwoSlotFile: Sendable {
             bytes = try Files.readAll(path, limit: headerBytes + payloadLimit)
         } catch {
             if error.code == ENOENT { return .missing }
-            if error.code == EFBIG { return .bad("\(path): longer than any state") }
+            if error.code == EFBIG { return .bad("\(path): too large for a state file") }
             throw error
         }
         return decode(bytes, of: path)
     }
 
     static func decode(_ bytes: [UInt8], of path: String) -> Slot {
-        guard bytes.count >= headerBytes else { return .bad("\(path): only \(bytes.count) bytes, torn") }
-        guard bytes.starts(with: magic) else { return .bad("\(path): does not begin as a state file") }
+        guard bytes.count >= headerBytes else {
+            return .bad("\(path): only \(bytes.count) bytes, incompletely written")
+        }
+        guard bytes.starts(with: magic) else { return .bad("\(path): has no state file header") }
         let header = bytes[..<(headerBytes - 4)]
         let payload = bytes[headerBytes...]
         func number(_ field: Range<Int>) -> UInt64 { UInt64(littleEndianBytes: bytes[field]) }
@@ -146,10 +148,12 @@ public struct TwoSlotFile: Sendable {
             return .bad("\(path): format \(number(8..<12)), this program reads format \(format)")
         }
         guard number(20..<28) == UInt64(payload.count) else {
-            return .bad("\(path): \(payload.count) bytes where the header says \(number(20..<28)), torn")
+            return .bad(
+                "\(path): \(payload.count) bytes, but the header says \(number(20..<28)); "
+                    + "incompletely written")
         }
         guard number(28..<32) == UInt64(CRC32C.checksum([header, payload].joined())) else {
-            return .bad("\(path): checksum does not match, torn or damaged")
+            return .bad("\(path): checksum does not match; the file is incompletely written or damaged")
         }
         return .good(payload: Array(payload), sequence: number(12..<20))
     }

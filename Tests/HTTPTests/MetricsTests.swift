@@ -81,11 +81,17 @@ enum MetricsPage {
         """
         # Metrics
 
-        Each agent answers Prometheus on `http://NODE:5500/metrics`, from memory: a scrape costs no connection
-        to Postgres, and works while Postgres hangs. Postgres is asked every ten seconds; what it said last is
-        left out once it is older than \(CheckSample.validity.components.seconds) seconds; `pg_up` is 0 then.
-        Database sizes are read less often where that is slow. In the first scrape after ten minutes without
-        one, they and the series of more than about 30 databases may be ten minutes old.
+        Each agent serves Prometheus metrics at `http://NODE:5500/metrics`. It answers from memory, so a
+        scrape opens no connection to Postgres, and works even while Postgres hangs.
+
+        The agent collects statistics from Postgres every ten seconds. If the latest statistics are more than
+        \(CheckSample.validity.components.seconds) seconds old, they are omitted and `pg_up` is 0.
+
+        Some values can be older. Database sizes are collected less often if the query for them is slow. If
+        there has been no scrape for ten minutes, the next scrape may return database sizes that are ten
+        minutes old. With more than about 30 databases, the same applies to the other per-database metrics.
+
+        Add every member to your Prometheus configuration:
 
         <!-- not typed by a test: settings of Prometheus -->
         ```yaml
@@ -96,23 +102,24 @@ enum MetricsPage {
         rule_files: [/usr/share/doc/matriarch/examples/prometheus/alerts.yml]
         ```
 
-        Beside `prometheus/alerts.yml` there lies `grafana/matriarch.json`, a dashboard to import (in the
-        source: `etc`).
+        The same `examples` directory has a Grafana dashboard that you can import, `grafana/matriarch.json`.
+        In the source tree, both files are under `etc`.
 
         ## The cluster
 
-        Those named `matriarch_` have the labels `cluster` and `node` too.
+        Every metric whose name begins with `matriarch_` also has the labels `cluster` and `node`.
 
-        | metric | type | labels | what it says |
+        | metric | type | labels | description |
         |---|---|---|---|
         \(Metric.all.map { row($0.name, $0.kind, $0.labels, $0.help) }.joined(separator: "\n"))
 
         ## Postgres
 
-        Names, labels and meanings are those of `postgres_exporter`, so its dashboards go on working. All have
-        the label `server` too: address and port of the node's Postgres.
+        These metrics have the same names, labels and meanings as in `postgres_exporter`, so dashboards made
+        for it keep working. Each also has the label `server`, which is the address and port of the
+        node's Postgres.
 
-        | metric | type | labels | what it says |
+        | metric | type | labels | description |
         |---|---|---|---|
         \(PostgresView.all.flatMap(rows).joined(separator: "\n"))
 

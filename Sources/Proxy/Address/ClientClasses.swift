@@ -110,13 +110,15 @@ struct ClientClassFile {
             if let node, LoopbackClasses.covers(client), Files.exists(loopback.path) {
                 path = loopback.path
                 let members = try loopback.value().members
-                guard members.isEmpty || members[node] != nil else { throw Failure("it lacks \(node)") }
+                guard members.isEmpty || members[node] != nil else {
+                    throw Failure("the file has no entry for \(node)")
+                }
                 classes = members[node] ?? classes
             }
             if let alias = classes.alias(of: client) { return alias }
             throw Failure("no line covers \(client.host)")
         } catch {
-            throw Failure("the classes of client addresses in \(path) can't be used: \(error)")
+            throw Failure("the client address map in \(path) can't be used: \(error)")
         }
     }
 }

@@ -23,7 +23,7 @@ struct Introduction {
 extension Session {
     func connect(keepingAddressBy route: ProxyRoute) {
         guard let settings = worker.hopSettings, let member = route.member else {
-            return connectFailed("the agent has not sent the key of the proxies")
+            return connectFailed("the agent has not sent the key that proxies use to authenticate each other")
         }
         if member == settings.node { return connectFromAlias(to: route.target.address) }
         guard let proxy = route.proxy else {
@@ -93,7 +93,7 @@ extension Session {
     private func takeChallenge(_ bytes: [UInt8]) {
         introduction?.challenge += bytes
         guard let introduction, introduction.challenge.first == HopRequest.challenge else {
-            return hopFailed("takes no clients from other proxies")
+            return hopFailed("does not accept clients from other proxies")
         }
         let nonce = Array(introduction.challenge.dropFirst())
         guard nonce.count == HopRequest.nonceLength else { return }

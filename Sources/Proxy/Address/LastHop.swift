@@ -80,7 +80,7 @@ extension Session {
         }
         guard let route = worker.primaryRoute, route.target.epoch == arrival.epoch,
             route.member == worker.hopSettings?.node
-        else { return decline("its Postgres is not the open primary of epoch \(arrival.epoch)") }
+        else { return decline("its Postgres is not the writable primary of epoch \(arrival.epoch)") }
         // During a drain the first proxy brings only what may be a cancel, and sessions that it has parked.
         guard !route.validUntil.isPast || worker.keeper.isHolding else {
             return decline("its Postgres takes no new clients now")

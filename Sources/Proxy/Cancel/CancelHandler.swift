@@ -101,7 +101,9 @@ final class CancelHandler: @unchecked Sendable {
     }
 
     func complainOfEncryptedCancel() {
-        encryptedWarning.log("a TLS connection is closed: it may carry a cancel that cannot be made safe now")
+        encryptedWarning.log(
+            "a TLS connection was closed: it may carry a cancel request, "
+                + "which cannot be forwarded safely now")
     }
 
     // MARK: The way of a cancel in the clear

@@ -100,7 +100,7 @@ final class ControlSocket {
                 Log.warning(
                     "a control connection from another user is refused",
                     [("uid", "\(peer.uid)"), ("pid", "\(peer.pid)")])
-                send(.refused("only the user of the proxy and root may speak here"), to: fd)
+                send(.refused("only the user of the proxy and root may use the control socket"), to: fd)
                 close(fd)
                 return
             }
@@ -154,10 +154,10 @@ final class ControlSocket {
         case .askClients(let start): sendClients(from: start, to: fd)
         case .order(let order): take(order, from: fd)
         case .directive, .readDirective, .hop:
-            send(.refused("another agent gives the orders, or none has said hello"), to: fd)
+            send(.refused("another agent controls the proxy, or this agent has not sent its hello"), to: fd)
         case .answer(let id, let answer) where fd == agent: questions.removeValue(forKey: id)?(answer)
         case .welcome, .refused, .ignored, .state, .clients, .tally, .ask, .answer:
-            send(.refused("an answer was not asked for"), to: fd)
+            send(.refused("received a reply to a request that the proxy did not send"), to: fd)
         }
     }
 
@@ -186,14 +186,15 @@ final class ControlSocket {
     private func welcome(_ fd: Int32, _ session: UInt64, _ cluster: String) {
         let before = book.directive
         guard book.welcome(session: session, cluster: cluster) else {
-            return send(.refused("a newer agent has spoken"), to: fd)
+            return send(.refused("a newer agent has taken control of the proxy"), to: fd)
         }
         if let agent, agent != fd { drop(agent) }
         agent = fd
         delegate.take(hasAgent: true)
         if book.directive != before { delegate.take(book.directive, for: .writes) }
         send(.welcome, to: fd)
-        Log.notice("an agent controls the proxy", [("session", "\(session)"), ("cluster", cluster)])
+        Log.notice(
+            "an agent has taken control of the proxy", [("session", "\(session)"), ("cluster", cluster)])
     }
 
     private func take(_ directive: ProxyDirective, from fd: Int32) {
@@ -203,7 +204,7 @@ final class ControlSocket {
             Log.info(
                 "a route with an old epoch is ignored",
                 [("epoch", "\(directive.target?.epoch ?? 0)"), ("seen", "\(highest)")])
-            send(.ignored("epoch \(highest) was seen"), to: fd)
+            send(.ignored("the proxy has already seen the newer epoch \(highest)"), to: fd)
         case .accepted:
             if before.target != directive.target { Self.log(directive) }
             delegate.take(directive, for: .writes)
@@ -220,8 +221,8 @@ final class ControlSocket {
         switch directive {
         case .route(let route):
             let fields = [("epoch", "\(route.target.epoch)"), ("primary", "\(route.target.address)")]
-            Log.notice("clients go to the primary", fields)
-        case .hold(let reason): Log.notice("clients are held", [("reason", reason)])
+            Log.notice("routing clients to the primary", fields)
+        case .hold(let reason): Log.notice("new clients must wait for a primary", [("reason", reason)])
         }
     }
 

@@ -96,7 +96,8 @@ public enum ProxyDirective: Hashable, Sendable {
         switch self {
         case .hold(let reason): reason
         case .route(let route) where now >= route.validUntil:
-            "the \(route.target.name) takes no new clients now, or was not heard by this node in time"
+            "the \(route.target.name) takes no new clients now, "
+                + "or this node has not heard from it in time"
         case .route(let route): "the \(route.target.name) does not accept connections"
         }
     }
@@ -131,7 +132,7 @@ struct DirectiveBook: Equatable {
         if cluster != self.cluster {
             self.cluster = cluster
             highestEpoch = 0
-            directive = .hold(reason: "the agent of this node has not named a primary yet")
+            directive = .hold(reason: "the agent of this node has not reported a primary to the proxy yet")
         }
         return true
     }

@@ -79,7 +79,9 @@ final class SessionKeeper {
 
     var tlsPolicy: TLSPolicy? {
         do { return try policyFile.value() } catch {
-            warning.log("TLS passes through, so its sessions can't move", [("error", "\(error)")])
+            warning.log(
+                "the proxy can't decrypt TLS, so TLS sessions can't move to a new primary",
+                [("error", "\(error)")])
             return nil
         }
     }
@@ -381,12 +383,14 @@ final class SessionKeeper {
 
     func log(_ dialogue: Dialogue) {
         guard let failure = dialogue.failures.first(where: { $0.obstacle != nil }) else { return }
-        warning.log("a session can't move", [("sqlstate", failure.state), ("error", failure.message)])
+        warning.log(
+            "a session can't move to a new primary",
+            [("sqlstate", failure.state), ("error", failure.message)])
     }
 
     func log(refusal: Frame) {
         warning.log(
-            "the primary refuses a session that moves",
+            "the primary refused the login of a session that was being moved",
             [("sqlstate", refusal.field("C")), ("error", refusal.field("M"))])
     }
 }

@@ -27,15 +27,15 @@ public enum SessionObstacle: String, Error, CaseIterable, Sendable {
     /// Completes "the session can't move:".
     public var reason: String {
         switch self {
-        case .passedThrough: "the proxy only passes it through"
-        case .login: "its login can't be repeated"
+        case .passedThrough: "the proxy only relays it and does not track its state"
+        case .login: "its login can't be repeated by the proxy"
         case .replication: "it is a replication connection"
         case .optedOut: "it has set \(SessionImage.optOut) to off"
         case .transaction: "its transaction outlasts drain_timeout"
         case .temporaryObjects: "it has temporary objects"
         case .heldCursor: "it has a cursor WITH HOLD"
         case .advisoryLock: "it holds an advisory lock"
-        case .computedSetting: "it may have a setting whose name is computed"
+        case .computedSetting: "it may have a setting whose name is computed at run time"
         case .tooLarge: "its state exceeds the proxy's limits"
         case .unreadable: "its state can't be read"
         case .passwordChanged: "its password was changed"
@@ -44,8 +44,9 @@ public enum SessionObstacle: String, Error, CaseIterable, Sendable {
         case .statement: "a prepared statement can't be restored as it was"
         case .notifications: "it may have missed a notification"
         case .history: "the primary is not known to have all its commits"
-        case .timeout: "no primary took it within proxy_hold_time"
-        case .hiddenState: "it may have state that Postgres does not show, such as a seed or a loaded library"
+        case .timeout: "no primary accepted it within proxy_hold_time"
+        case .hiddenState:
+            "it may have state that Postgres does not show, such as a random seed or a loaded library"
         case .cancelled: "its client has cancelled a statement"
         case .rotated: "it began before the secret and the operator's password were rotated"
         }

@@ -20,7 +20,7 @@ final class Reexec {
     func begin() {
         guard giveUpAt == nil else { return }
         guard let program = ProcessTable.program(getpid())?.path else {
-            return Log.warning("the proxy can't find its own binary, and is not upgraded")
+            return Log.warning("the proxy can't find its own binary, so it was not upgraded")
         }
         giveUpAt = BootClock.now() + Limit.reexec
         // A hung disk must not keep directives and clients waiting.
@@ -57,7 +57,7 @@ final class Reexec {
             } else if giveUpAt?.isPast == false {
                 loop.after(Limit.reexecRetry) { [self] in attempt(program) }
             } else {
-                Log.warning("the proxy is not upgraded for now: some sessions can't be transferred")
+                Log.warning("the upgrade of the proxy is postponed: some sessions can't be transferred")
                 giveUpAt = nil
                 loop.after(Limit.reexecPause) { [self] in begin() }
             }

@@ -27,18 +27,18 @@ public struct ProxyOptions: Equatable, Sendable {
                                [--socket-directory DIRECTORY] [--pooler-port PORT] [--proxy-protocol on]
                                [--hold-time SECONDS] [--hold-limit CLIENTS] [--threads COUNT]
 
-        Relays Postgres connections to the primary that the agent names on DIRECTORY/proxy.sock.
+        Relays Postgres connections to the primary that the agent announces on DIRECTORY/proxy.sock.
 
-          --runtime-directory  where the control socket is made
+          --runtime-directory  directory in which the control socket is created
           --listen-address     * (all of IPv4 and IPv6, the default) or one numeric address
-          --port               leads to the primary: 5432 by default, 0 for none
-          --read-port          leads to a standby: none by default
-          --socket-directory   makes .s.PGSQL.PORT there, which leads to the primary too
-          --pooler-port        where a pooler listens on the primary's machine, and gets the clients of --port
+          --port               port that routes to the primary: 5432 by default, 0 for none
+          --read-port          port that routes to a standby: none by default
+          --socket-directory   directory for the Unix socket .s.PGSQL.PORT, which also routes to the primary
+          --pooler-port        port of a pooler on the primary's machine; clients of --port are routed to it
           --proxy-protocol     on: tells the pooler each client's address (PROXY protocol, version 2)
-          --hold-time          how long a client may wait for a server, 20 by default; also as 500ms
+          --hold-time          seconds that a client may wait for a server, 20 by default (or ms, as in 500ms)
           --hold-limit         how many clients may wait, 1000 by default
-          --threads            1 to 16, 2 by default
+          --threads            number of worker threads: 1 to 16, 2 by default
 
         """
 

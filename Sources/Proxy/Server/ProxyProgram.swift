@@ -61,7 +61,7 @@ public enum ProxyProgram {
     private static func explained(_ error: SystemError) -> String {
         switch error.code {
         case EADDRINUSE:
-            "\(error): stop what listens there (ss -ltnp shows it), "
+            "\(error): stop the process that uses the port (ss -ltnp shows it), "
                 + "or set another proxy_port or proxy_readonly_port"
         case EADDRNOTAVAIL: "\(error): listen_address must be an address of this machine"
         case EACCES, EPERM:

@@ -46,7 +46,7 @@ public final class ProxyServer {
             let path = options.runtimeDirectory + "/proxy.lock"
             lock = try upgradeState.map { FileLock(fd: $0.lock, path: path) } ?? Files.lock(path)
         } catch let held as FileLock.Held {
-            throw Failure("another matriarch-proxy runs here: \(held)")
+            throw Failure("another matriarch-proxy is already running: \(held)")
         }
         sessionLimit = Self.raiseDescriptorLimit()
         do {
@@ -90,7 +90,7 @@ public final class ProxyServer {
             listenerGroups[.socket]?.listeners = [group.listener]
             try watch(group.listener, .socket)
         } catch {
-            socketWarning.log("there is no unix socket for clients yet", [("error", "\(error)")])
+            socketWarning.log("cannot create the Unix socket for clients yet", [("error", "\(error)")])
             loop.after(Limit.socketRetry) { [weak self] in self?.openSocket() }
         }
     }
@@ -173,7 +173,7 @@ public final class ProxyServer {
         // A connection that became ready in the same turn as the request to pack waits too.
         for _ in 0..<(isPacking ? 0 : Limit.acceptBatch) {
             if counters.sessions.load(ordering: .relaxed) >= sessionLimit {
-                return pause("\(sessionLimit) sessions are open, as many as the limit of descriptors allows")
+                return pause("\(sessionLimit) sessions are open, the most that the open file limit allows")
             }
             do {
                 guard let (client, peer) = try Sockets.accept(listener) else { return }

@@ -172,7 +172,8 @@ final class Worker: @unchecked Sendable {
         }
         if count > 0 {
             let destination = directive.target.map { "\($0.address) epoch \($0.epoch)" } ?? "nowhere"
-            Log.notice("sessions cut: the primary changed", [("count", "\(count)"), ("now", destination)])
+            Log.notice(
+                "sessions terminated: the primary changed", [("count", "\(count)"), ("now", destination)])
         }
     }
 
@@ -238,7 +239,8 @@ final class Worker: @unchecked Sendable {
         guard case .route(let route) = directive, route.keepsAddresses, now < route.validUntil,
             !obstacle.isEmpty
         else { return directive.holdReason(at: now) }
-        return "the \(route.target.name) can't be reached with the client's address: \(obstacle)"
+        return "the \(route.target.name) can't be reached in a way that preserves the client's IP address: "
+            + "\(obstacle)"
     }
 
     func connectFailed(_ error: String) {
@@ -394,7 +396,8 @@ final class Worker: @unchecked Sendable {
 
     func notReplicated() {
         replicationWarning.log(
-            "a session is cut: a commit that was cancelled may not be on enough synchronous standbys")
+            "a session was terminated: its commit was cancelled, "
+                + "and may not be on enough synchronous standbys")
     }
 
     // MARK: For sessions
@@ -412,7 +415,7 @@ final class Worker: @unchecked Sendable {
             do {
                 try loop.watch(endpoint.fd, interest, handler)
             } catch {
-                connectWarning.log("a connection cannot be watched", [("error", "\(error)")])
+                connectWarning.log("cannot add a connection to the event loop", [("error", "\(error)")])
                 return false
             }
         } else {

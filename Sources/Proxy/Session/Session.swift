@@ -239,7 +239,7 @@ final class Session {
             }
             (self.packet, packetLength) = (packet.kind, packet.length)
             if arrival != nil, !packet.kind.isForServer {
-                return refuse(.protocolViolation("another proxy may only bring a session"))
+                return refuse(.protocolViolation("this kind of request is not accepted from another proxy"))
             }
             if case .hop(let purpose) = packet.kind { return challenge(for: purpose) }
             if packet.kind == .kerberosRequest { return refuseKerberos() }

@@ -66,7 +66,9 @@ struct StartupPacket: Equatable {
         guard bytes.count >= length else { return .incomplete }
         if isRequest {
             let kind = code == sslCode ? Kind.encryptionRequest : .kerberosRequest
-            if answered.contains(kind) { return .invalid("encryption was refused, and is asked for again") }
+            if answered.contains(kind) {
+                return .invalid("encryption was requested again after it was refused")
+            }
             return .packet(StartupPacket(kind: kind, length: length))
         }
         if isHop {
@@ -173,12 +175,12 @@ struct Refusal: Equatable {
         let (what, next) =
             switch purpose {
             case .writes: ("writable primary", "the new primary")
-            case .reads: ("member to read from", "one")
+            case .reads: ("member to read from", "a readable member")
             }
         return Refusal(
             kind: kind, state: "57P03", message: "the cluster has no \(what) at the moment: \(reason)",
             hint: StandingHold(rawValue: reason) == .lasting
-                ? "The port for reads, 5434 by default, is open."
+                ? "For read-only queries, connect to the read port (5434 by default)."
                 : "Try again; the connection goes to \(next) as soon as there is one.")
     }
 
@@ -186,12 +188,12 @@ struct Refusal: Equatable {
     static let cut = Refusal(
         kind: nil, state: "57P01",
         message: "terminating connection because the cluster's primary has changed",
-        hint: "Connect again. Whether a statement that was under way took effect is not known.")
+        hint: "Reconnect. If a statement was running, it may or may not have taken effect.")
 
     static let replication = Refusal(
         kind: .replication, state: "0A000",
         message: "replication connections, and sessions of the replication role, are not relayed",
-        hint: "Connect to the port of the member's own Postgres.")
+        hint: "Connect directly to the member's Postgres port, not through the proxy.")
 
     static func protocolViolation(_ what: String) -> Refusal {
         Refusal(kind: .malformed, state: "08P01", message: what, hint: nil)
