@@ -22,7 +22,8 @@ struct AgentAccounts {
         let texts = [request.name, request.owner ?? "", request.password ?? ""]
         guard texts.joined().utf8.count <= Self.mostBytes else {
             throw PostgresError(
-                .refused, "the request", "its names and password may take at most \(Self.mostBytes) bytes")
+                .refused, "the request",
+                "the names and the password together may take at most \(Self.mostBytes) bytes")
         }
         let limit = Deadline.after(holdTime)
         while true {

@@ -24,7 +24,7 @@ enum URLFormat: String, CaseIterable {
     /// Tells that there are other formats, and which drivers need them.
     var hint: String {
         let others = Self.allCases.filter { $0 != self }.map { "  --format \($0.rawValue): \($0.drivers)" }
-        let first = "this URL is in the \(rawValue) format. `attach` and `url` print others too:"
+        let first = "this URL is in the \(rawValue) format. `attach` and `url` can also print these formats:"
         return ([first] + others).joined(separator: "\n")
     }
 

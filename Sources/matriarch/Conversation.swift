@@ -4,7 +4,8 @@ import Supervision
 
 /// The requests of one invocation to the local agent.
 struct Conversation {
-    static let unreadable = "the agent's answer can't be read; are agent and command of one version?"
+    static let unreadable =
+        "the agent's answer can't be read; check that matriarch and matriarchd have the same version"
     let socketPath: String
     let invocation: Invocation
 
@@ -118,9 +119,9 @@ struct Conversation {
 
     /// Asks the operator on stderr, since stdout has one value with `--json`.
     static func confirm(_ question: String = "", answer: () -> String? = { readLine() }) -> Bool {
-        StandardOutput.complain(question + "Type yes to go on:\n")
+        StandardOutput.complain(question + "Type yes to continue:\n")
         if answer() == "yes" { return true }
-        warn("nothing was changed: say --yes to agree")
+        warn("nothing was changed: type yes, or pass --yes to confirm")
         return false
     }
 

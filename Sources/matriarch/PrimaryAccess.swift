@@ -16,7 +16,9 @@ struct PrimaryAccess {
             guard configuration.proxyPort != 0 else {
                 throw PostgresError(
                     .refused, "proxy_port is 0 on this node",
-                    "this command reaches the primary through that port; set it, or use another node")
+                    "this command reaches the primary through the proxy; set proxy_port, or run the "
+                        + "command on another node"
+                )
             }
             let listen = configuration.listenAddress
             // The socket leads past a pooler, which may know neither role nor database.
@@ -45,9 +47,12 @@ struct PrimaryAccess {
             return
                 "run this as root or as the agent's user while matriarchd runs, or set PGUSER and PGPASSWORD"
         }
-        if namesOtherRole { return "unset PGUSER: the primary's agent then does this without a password" }
-        return "this needs no password while matriarchd runs here and on the primary: start "
-            + "it, run this on another member, or set PGUSER and PGPASSWORD"
+        if namesOtherRole {
+            return "unset PGUSER: the agent on the primary then runs this command, and needs no password"
+        }
+        return
+            "this command needs no password if matriarchd is running on this node and on the primary: start "
+            + "matriarchd, run the command on another member, or set PGUSER and PGPASSWORD"
     }
 
     var controlSocket: String { ControlServer.socketPath(configuration.runtimeDirectory) }
@@ -112,7 +117,7 @@ extension PostgresError {
         let open = "the change may have been committed, so check before you try again"
         switch kind {
         case .server: return serverMessage
-        case .unreachable where lacksPassword: return "no password is known"
+        case .unreachable where lacksPassword: return "Postgres requires a password, but none was given"
         case .unreachable:
             return "could not connect to Postgres: \(message)\ncheck that matriarchd is running"
         case .lost: return "the connection to the primary was lost; \(open)"

@@ -18,7 +18,7 @@ struct RelayedSession: Sendable {
     init(_ send: @escaping Send) throws(PostgresError) {
         let answer = send(RelayStep(.open))
         guard let answer, answer.state == .ticket else {
-            let older = "the agent of this node or of the primary does not run, or is of an earlier release"
+            let older = "the agent on this node or on the primary is not running, or is an older version"
             let reason = answer.flatMap { $0.text.isEmpty ? nil : $0.text } ?? older
             throw PostgresError(.refused, "connecting through the agents", reason)
         }

@@ -45,7 +45,7 @@ struct Rotation {
         let request = subject.merging(values) { $1 }
         var wanted = try submit(request)
         var poller = StatusPoller(conversation)
-        var lacking = "this node has not heard of its commit"
+        var lacking = "this node has no confirmation yet that the rotation was committed"
         let outcome = try poller.wait(Self.timeout, every: .milliseconds(100)) {
             status throws(Failure) -> (StatusReport, RotationProgress)? in
             guard let status, let told = status.document, told >= wanted else { return nil }
@@ -57,14 +57,16 @@ struct Rotation {
             } else {
                 let progress = try progress()
                 if progress.isStored { return (status, progress) }
-                lacking = "this node has not written its file" + (progress.failure.map { ": \($0)" } ?? "")
+                lacking =
+                    "this node has not yet written the new value to its file"
+                    + (progress.failure.map { ": \($0)" } ?? "")
             }
             return nil
         }
         if let outcome { return outcome }
         throw Failure(
             poller.codeWhenLate,
-            "not done within \(Self.timeout.wholeSeconds) s, and the cluster keeps trying: \(lacking)")
+            "not done within \(Self.timeout.wholeSeconds) s, but the cluster keeps trying: \(lacking)")
     }
 
     /// - Returns: the version of the document that holds the rotation.

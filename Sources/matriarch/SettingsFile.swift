@@ -45,7 +45,7 @@ struct SettingsFile {
     /// - Returns: what is wrong with the line.
     private mutating func take(_ line: ConfigurationFile.Line, _ shared: inout Configuration) -> String? {
         if SettingInclude.Kind(rawValue: line.key) != nil {
-            return "\(line.key) is not followed: put those lines into this file"
+            return "\(line.key) is not supported here: copy the included settings into this file"
         }
         do { _ = try SettingsChange(setting: ["\(line.key)=\(line.value)"]) } catch { return "\(error)" }
         if let setting = Setting.named(line.key) { return shared.take(line.value.trimmed, for: setting) }

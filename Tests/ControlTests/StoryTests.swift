@@ -117,4 +117,24 @@ import Testing
         }
         #expect(story.see(status(4, "pg2")).last == "Failover complete" && story.isComplete)
     }
+
+    @Test func aSwitchoverEndsWithThePrimaryAndTheMeasuredDowntime() {
+        func opening(_ node: String, _ term: Term, _ milliseconds: Int64?, atLeast: Bool = false)
+            -> LoggedEvent
+        {
+            var opening = event(1, node, term, "open", cause: .switchover, phases: [("promoted", 70)])
+            opening.downtime = milliseconds.map { Outage(milliseconds: $0, isLowerBound: atLeast) }
+            return opening
+        }
+        func summary(_ events: LoggedEvent...) -> String {
+            FailoverStory.summary(primary: "pg2", term: 4, events: events)
+        }
+        let plain = "pg2 is now the primary."
+        let (earlier, other) = (opening("pg2", 2, 900), opening("pg1", 4, 800))
+        #expect(summary(earlier, other, opening("pg2", 4, 412)) == "\(plain) Writes were paused for 412 ms.")
+        let long = opening("pg2", 4, 12_300, atLeast: true)
+        #expect(summary(long) == "\(plain) Writes were paused for at least 12.3 s.")
+        #expect(summary() == plain && summary(earlier, other) == plain)
+        #expect(summary(opening("pg2", 4, nil)) == plain)
+    }
 }

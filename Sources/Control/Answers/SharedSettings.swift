@@ -88,11 +88,12 @@ extension SettingsChange {
     private static func refusal(of setting: Setting) -> SettingsRefusal {
         let way =
             if setting.key == "primary_region" {
-                "it is changed by `matriarch region move REGION`"
+                "to change this setting, run `matriarch region move REGION`"
             } else if setting.change == .creation {
-                "it can't be changed once the cluster was created"
+                "this setting can't be changed after the cluster has been created"
             } else {
-                "each node has its own: set it in \(ConfigurationSources.standardPath) there"
+                "this is set for each node, not for the cluster: set it in "
+                    + "\(ConfigurationSources.standardPath) on the node"
             }
         return SettingsRefusal(description: "\(setting.key): \(way)")
     }

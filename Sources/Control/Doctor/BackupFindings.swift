@@ -4,7 +4,8 @@ public import Supervision
 extension StatusReport {
     /// Where backups go and how old the newest is; nil while they are off.
     public var backupSummary: String? {
-        let none = upgrade == nil ? "there is none yet" : "there is none of this version yet"
+        let none =
+            upgrade == nil ? "there is no backup yet" : "there is no backup of this PostgreSQL version yet"
         let places = repositories.map { _, backup in
             let newest = backup.record?.newest.map {
                 "the newest ended at \(WallClock.iso8601(($0.ended, 0)).prefix(19))Z"
@@ -19,7 +20,8 @@ extension StatusReport {
         guard let lag = archive?.lag else { return nil }
         let queue =
             lag.segments == 0
-            ? "no segment waits" : "\(lag.segments) segments wait, the oldest for \(lag.seconds) s"
+            ? "no WAL segment is waiting"
+            : "\(lag.segments) WAL segments are waiting, the oldest for \(lag.seconds) s"
         return (lag.rpoSeconds.map { "RPO at most \($0) s" } ?? "RPO unknown")
             + "; " + queue
     }

@@ -32,7 +32,7 @@ extension Explanation {
         (zoneLosses ?? []).map { loss in
             let text = "if zone \(loss.zone) is lost, \(loss.text)"
             guard loss.outcome == .writesStop else { return Finding(.note, "zones", text) }
-            let remedy = "have voters in three zones, and members that may lead in two"
+            let remedy = "place voters in three zones, and members that can become primary in two zones"
             return Finding(.warning, "zones", text, remedy: remedy)
         }
     }

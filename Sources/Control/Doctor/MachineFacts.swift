@@ -98,14 +98,15 @@ extension MachineFacts {
             found.append(
                 Finding(
                     .note, "clock",
-                    "the clock is not synchronized (NTP): timestamps of the members drift apart",
+                    "the clock is not synchronized (NTP): the members' timestamps may drift apart",
                     remedy: "apt install chrony"))
         }
         if let clockSource, ["hpet", "acpi_pm", "jiffies"].contains(clockSource) {
             found.append(
                 Finding(
-                    .warning, "clock", "the kernel keeps time by \(clockSource), which is slow to read",
-                    remedy: "see `dmesg` for why the kernel dropped tsc"))
+                    .warning, "clock",
+                    "the kernel uses the clock source \(clockSource), which is slow to read",
+                    remedy: "see `dmesg` for why the kernel stopped using the clock source tsc"))
         }
         return found
     }
@@ -115,13 +116,19 @@ extension MachineFacts {
         if let bytes = memoryLimitBytes, bytes < Self.littleMemory {
             found.append(
                 Finding(
-                    .warning, "memory", "Postgres may use \(bytes.byteSize) and is killed beyond that",
-                    remedy: "raise MemoryMax of its unit, or of the container"))
+                    .warning, "memory",
+                    "Postgres is limited to \(bytes.byteSize) of memory, and is killed if it uses more",
+                    remedy:
+                        "raise MemoryMax in the systemd unit that runs Postgres, or the "
+                        + "container's memory limit"
+                ))
         }
         if let bytes = sharedMemoryBytes, bytes < Self.littleSharedMemory {
             found.append(
                 Finding(
-                    .warning, "memory", "/dev/shm has \(bytes.byteSize): parallel queries fail there",
+                    .warning, "memory",
+                    "/dev/shm has only \(bytes.byteSize): parallel queries can fail for "
+                        + "lack of shared memory",
                     remedy: "mount -o remount,size=1G /dev/shm; in a container --shm-size=1g"))
         }
         if overcommit == 1 {
@@ -132,7 +139,7 @@ extension MachineFacts {
                     remedy:
                         "raise vm.overcommit_ratio until CommitLimit in /proc/meminfo is well above "
                         + "Committed_AS, or new processes will fail; then, on a standby first: sysctl "
-                        + "-w vm.overcommit_memory=2, and keep both in /etc/sysctl.d"))
+                        + "-w vm.overcommit_memory=2, and save both settings in /etc/sysctl.d"))
         }
         return found
     }
@@ -142,15 +149,16 @@ extension MachineFacts {
         if let openFiles, openFiles < Self.fewFiles {
             found.append(
                 Finding(
-                    .warning, "limits", "a process of Postgres may open \(openFiles) files only",
-                    remedy: "LimitNOFILE=65536 in the unit that starts it"))
+                    .warning, "limits", "each Postgres process may open only \(openFiles) files",
+                    remedy: "set LimitNOFILE=65536 in the systemd unit that starts Postgres"))
         }
         if let owner, owner >= Self.firstOrdinaryUser, removesIPC == true {
             found.append(
                 Finding(
                     .alarm, "limits",
                     "systemd-logind removes the shared memory of user \(owner) when that user logs out",
-                    remedy: "RemoveIPC=no in /etc/systemd/logind.conf, then systemctl restart systemd-logind")
+                    remedy:
+                        "set RemoveIPC=no in /etc/systemd/logind.conf, then systemctl restart systemd-logind")
             )
         }
         return found

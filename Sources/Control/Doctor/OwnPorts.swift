@@ -18,7 +18,7 @@ public struct PortObstacle: Sendable {
         text = "\(setting) = \(port): \(cause)"
         remedy =
             isInUse
-            ? "stop what listens there (ss -ltnp shows it), or set another \(setting)"
+            ? "stop the program that listens on this port (ss -ltnp shows it), or change \(setting)"
             : "check listen_address and \(setting)"
     }
 }

@@ -51,13 +51,16 @@ public struct ControlClient {
         while true {
             switch ControlFrame.take(from: &buffer, limit: ControlFrame.answerLimit) {
             case .incomplete: try read(fd, into: &buffer, silence)
-            case .tooLong(let length): throw Failure.broken("a piece of \(length) bytes")
+            case .tooLong(let length): throw Failure.broken("a message of \(length) bytes is too long")
             case .frame(let frame):
                 switch ControlFrame.answer(frame) {
                 case .exit(let code, let reason): return (code, reason)
                 case .some(let answer): receive(answer)
                 case nil:
-                    throw Failure.broken("a piece is not understood; are agent and command of one version?")
+                    throw Failure.broken(
+                        "a message could not be parsed; check that matriarch and matriarchd "
+                            + "have the same version"
+                    )
                 }
             }
         }
@@ -68,7 +71,9 @@ public struct ControlClient {
             return try Sockets.connect(to: .unix(path))
         } catch {
             let what = "\(error.detail.isEmpty ? path : error.detail): \(error.reason)"
-            if error.code == EACCES { throw .forbidden("\(what): this user may not enter the directory") }
+            if error.code == EACCES {
+                throw .forbidden("\(what): this user has no permission to access the socket's directory")
+            }
             throw .unreachable("\(what): is matriarchd running?")
         }
     }
@@ -79,7 +84,7 @@ public struct ControlClient {
         }
         // It fits the socket's buffer whole, or something is wrong with it.
         guard (try? Sockets.write(fd, bytes)) == .bytes(bytes.count) else {
-            throw .unreachable("\(path): the request was not taken")
+            throw .unreachable("\(path): the request could not be sent")
         }
     }
 

@@ -137,7 +137,9 @@ public final class ControlServer {
 
     private func cutOffIfTooFarBehind(_ id: ControlRequestID, _ client: Client) {
         if client.output.count - client.sent <= Self.backlogLimit { return wait(client) }
-        Log.warning("a client of the control socket does not read", [("pid", "\(client.credentials.pid)")])
+        Log.warning(
+            "disconnecting a client of the control socket that does not read its replies",
+            [("pid", "\(client.credentials.pid)")])
         leave(id)
     }
 
@@ -168,10 +170,15 @@ public final class ControlServer {
         try loop.watch(fd, .read) { [unowned self] ready in serve(id, ready) }
         clients[id] = client
         if clients.count > Self.clientLimit {
-            return finish(id, .tryAgain, reason: "the agent has \(Self.clientLimit) clients already")
+            return finish(
+                id, .tryAgain,
+                reason: "the agent's control socket has reached its limit of \(Self.clientLimit) clients")
         }
         setTimer(client, Self.requestTime) { [unowned self] in
-            finish(id, .usage, reason: "no whole request came within \(Self.requestTime.wholeSeconds) s")
+            finish(
+                id, .usage,
+                reason:
+                    "the agent did not receive a complete request within \(Self.requestTime.wholeSeconds) s")
         }
     }
 
@@ -208,7 +215,7 @@ public final class ControlServer {
         case .frame(let frame):
             client.input = []
             guard let request = ControlFrame.request(frame) else {
-                return finish(id, .usage, reason: "the request is not understood")
+                return finish(id, .usage, reason: "the agent could not parse the request")
             }
             ask(id, client, request)
         }
@@ -227,7 +234,9 @@ public final class ControlServer {
         }
         guard entry.isReadOnly || client.credentials.mayDoAll else {
             let uid = client.credentials.uid
-            let text = "'\(entry.name)' is for root and the agent's user (uid \(owner)), not for uid \(uid)"
+            let text =
+                "'\(entry.name)' may be run only by root and the agent's user (uid "
+                + "\(owner)), not by uid \(uid)"
             Log.warning("a command is refused: \(text)")
             return finish(id, .notPermitted, reason: text)
         }

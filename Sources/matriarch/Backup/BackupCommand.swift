@@ -28,13 +28,15 @@ struct BackupCommand: Subcommand {
         let code = reply.then { last in
             guard last.stage == .done else { return fail(.refused, Conversation.unreadable) }
             if invocation.wantsJSON { StandardOutput.write(jsonOf: last) }
-            if let label = last.second { conversation.tell("The second repository has it as \(label)") }
+            if let label = last.second {
+                conversation.tell("In the second repository, the backup's label is \(label)")
+            }
             return .done
         }
         guard code == .unreachable, hasBegun else { return code }
         return fail(
             code,
-            "the primary goes on with a backup that had begun, or takes it up again: see "
+            "if the backup had started, the primary continues it or resumes it later: see "
                 + "`matriarch backup list` on any member")
     }
 }

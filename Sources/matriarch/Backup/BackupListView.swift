@@ -47,18 +47,23 @@ struct BackupListView {
     private var notes: [String] {
         var lines: [String] = []
         if report.gap != nil {
-            lines.append("WARNING: no restore reaches the present until a new backup is taken")
+            lines.append("WARNING: the latest data can't be restored until a new backup is taken")
         }
         if hasVersions, !report.backups.contains(where: { $0.major == report.major }) {
-            lines.append("WARNING: no restore reaches the present until this version has a backup")
+            lines.append(
+                "WARNING: the latest data can't be restored until a backup is taken with the "
+                    + "current PostgreSQL major version"
+            )
         }
         if let foreign = report.foreignTimelines, !foreign.isEmpty {
             lines.append("WARNING: " + BackupRecord.text(ofForeign: foreign))
         }
-        if let failure = report.archiveFailure { lines.append("WARNING: WAL is not archived: \(failure)") }
+        if let failure = report.archiveFailure {
+            lines.append("WARNING: WAL is not being archived: \(failure)")
+        }
         lines += [report.failure, report.overdue].compactMap { $0.map { "WARNING: \($0)" } }
         if let kind = report.unfinished {
-            lines.append("A \(kind.rawValue) backup is running, or will be taken up again")
+            lines.append("A \(kind.rawValue) backup is running, or will be resumed")
         }
         if let test = report.verified {
             let target = test.target.map { " and replayed WAL to \($0)" } ?? ""

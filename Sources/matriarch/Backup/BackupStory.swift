@@ -30,8 +30,8 @@ struct BackupStory {
     private func line(for progress: BackupProgress, at now: Int64) -> String {
         let member = progress.member ?? "the primary"
         switch progress.stage {
-        case .withoutPrimary: return "Waiting for a primary, which will take the backup up"
-        case .queued: return "Waiting for the backup that is running on \(member)"
+        case .withoutPrimary: return "Waiting for a primary, which will then run the backup"
+        case .queued: return "Waiting for another backup to finish on \(member)"
         case .starting: return "Starting the backup on \(member)"
         case .copying:
             return "Copying files on \(member): \(progress.percent)%" + timeLeft(progress.percent, at: now)
@@ -41,7 +41,7 @@ struct BackupStory {
             let done = "Backup \(progress.label ?? "") is complete"
             guard let backup = progress.backup else { return done }
             let sizes = "\(backup.bytes.byteSize) of data, \(backup.storedBytes.byteSize) stored"
-            let errors = "\nWARNING: it holds pages with wrong checksums; check the primary's disk"
+            let errors = "\nWARNING: the backup contains pages with wrong checksums; check the primary's disk"
             return "\(done): \(backup.kind.rawValue), \(sizes)" + (backup.hasErrors ? errors : "")
         }
     }

@@ -57,7 +57,7 @@ struct RepositoryArguments {
         change.secrets = try keys(readsEnvironment: isS3 && !extras.contains { $0.name.hasPrefix(Name.key) })
         if let lines = try lines(of: .passphraseFile) {
             guard lines.count == 1 else {
-                throw bad(.passphraseFile, "the passphrase must be its only line")
+                throw bad(.passphraseFile, "the passphrase must be the only line in the file")
             }
             if let why = Self.refusal(toSecret: lines[0]) {
                 throw bad(.passphraseFile, "the passphrase \(why)")
@@ -90,7 +90,9 @@ struct RepositoryArguments {
             parts.last?.last != " "
         else { throw wrong(flag, "an absolute path such as /mnt/backups, or s3://BUCKET/PREFIX") }
         if start != "/", parts[0].wholeMatch(of: #/[A-Za-z0-9][A-Za-z0-9._-]*/#) == nil {
-            throw wrong(flag, "s3://BUCKET/PREFIX; the server and the keys have flags of their own")
+            throw wrong(
+                flag, "s3://BUCKET/PREFIX; give the server with --s3-endpoint and the keys with --s3-key-file"
+            )
         }
         return start + parts.joined(separator: "/")
     }
@@ -105,7 +107,9 @@ struct RepositoryArguments {
 
     private func endpoint() throws(Problem) -> [Option] {
         guard let given = invocation[.s3Endpoint] else { return [] }
-        if given.hasPrefix("http://") { throw wrong(.s3Endpoint, "https: pgBackRest speaks to S3 by TLS") }
+        if given.hasPrefix("http://") {
+            throw wrong(.s3Endpoint, "an https:// address, because pgBackRest always connects to S3 with TLS")
+        }
         let form = #/(?:https://)?([A-Za-z0-9_][A-Za-z0-9_.-]{0,252})(?::([0-9]{1,5}))?/?/#
         guard let match = given.wholeMatch(of: form), let port = UInt16(match.2 ?? "443"), port > 0 else {
             throw wrong(.s3Endpoint, "HOST[:PORT] or https://HOST[:PORT], without the bucket")
@@ -123,7 +127,7 @@ struct RepositoryArguments {
             throw bad(flag, "\(error)")
         }
         guard let text = String(validating: bytes.withoutByteOrderMark, as: UTF8.self) else {
-            throw bad(flag, "save it as UTF-8")
+            throw bad(flag, "the file must be encoded in UTF-8")
         }
         return text.split(whereSeparator: \.isNewline).map(String.init)
     }
@@ -137,7 +141,7 @@ struct RepositoryArguments {
                 throw bad(.optionFile, "option \(options.count + 1): \(error)")
             }
         }
-        guard !options.isEmpty else { throw bad(.optionFile, "it has no line KEY=VALUE") }
+        guard !options.isEmpty else { throw bad(.optionFile, "the file has no line of the form KEY=VALUE") }
         return options
     }
 
@@ -150,9 +154,10 @@ struct RepositoryArguments {
         // A private key in the same file stays here.
         let form = #/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/#
         let certificates = text.matches(of: form).map { $0.0 + "\n" }.joined()
-        guard !certificates.isEmpty else { throw bad(.s3CaFile, "it has no certificate in PEM form") }
+        guard !certificates.isEmpty else { throw bad(.s3CaFile, "the file has no certificate in PEM format") }
         guard certificates.utf8.count <= Self.mostAuthorityBytes else {
-            throw bad(.s3CaFile, "its certificates may take \(Self.mostAuthorityBytes >> 10) kB")
+            throw bad(
+                .s3CaFile, "the certificates in the file must not exceed \(Self.mostAuthorityBytes >> 10) kB")
         }
         return certificates
     }
@@ -170,7 +175,10 @@ struct RepositoryArguments {
             throw problem("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are both needed\(other)")
         }
         guard values["AWS_SESSION_TOKEN", default: ""].isEmpty else {
-            throw problem("keys with a session token expire, and archiving would end: give lasting keys")
+            throw problem(
+                "keys with a session token expire, and WAL archiving would then stop: use "
+                    + "permanent access keys"
+            )
         }
         if let why = Self.refusal(toSecret: key) ?? Self.refusal(toSecret: secret) {
             throw problem("a key \(why)")

@@ -26,7 +26,8 @@ struct RepositoryCommand: Subcommand {
             StandardInput.isTerminal
         {
             let question =
-                "Nothing that is written from now on can be restored, and the agents forget the keys.\n"
+                "This turns backups off. Data written from now on can't be restored, and the agents "
+                + "discard the repository's keys.\n"
             guard Conversation.confirm(question) else { return .refused }
         }
         var (lines, isChanged): ([String], Bool) = ([], false)
@@ -71,7 +72,7 @@ struct RepositoryCommand: Subcommand {
         ]
         let calls = payloads.compactMap { flag, payload in payload.map { common.merging([flag: $0]) { $1 } } }
         if !calls.isEmpty, invocation.has(.off) {
-            throw Problem(description: "--off: takes no settings beside it")
+            throw Problem(description: "--off: can't be combined with other backup settings")
         }
         return calls.isEmpty ? [common] : calls
     }
@@ -92,7 +93,10 @@ struct RepositoryCommand: Subcommand {
         if let text = invocation[.keep] {
             guard let days = Int(text.hasSuffix("d") ? text.dropLast() : text[...]),
                 (1...Self.mostDays).contains(days)
-            else { throw Problem(description: "--keep \(text): must be days, from 1 to \(Self.mostDays)") }
+            else {
+                throw Problem(
+                    description: "--keep \(text): must be a number of days, from 1 to \(Self.mostDays)")
+            }
             request.retentionDays = days
         }
         request.repository = try RepositoryArguments(invocation: invocation).change()

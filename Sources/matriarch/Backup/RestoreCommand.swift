@@ -66,7 +66,7 @@ struct RestoreCommand: Subcommand {
         let nameless = PgBackRest(instance, stanza: "", directory: scratch)
         defer {
             do { try nameless.forget() } catch {
-                Transcript.complain("warning: remove \(scratch): \(error)\n")
+                Transcript.complain("warning: could not remove \(scratch); remove it by hand: \(error)\n")
             }
         }
         repository.stanza = try stanza(in: repository, nameless)
@@ -101,15 +101,16 @@ struct RestoreCommand: Subcommand {
         let state = ["state.a", "state.b"].map { "\(configuration.stateDirectory)/\($0)" }
         if let file = state.first(where: Files.exists) {
             throw BackupError(
-                "a new cluster needs an empty node, but matriarchd has run here (\(file)). If it is "
-                    + "in no cluster, stop matriarchd and move state.a and state.b away")
+                "a new cluster needs an empty node, but matriarchd has run here (\(file)). If this node is "
+                    + "not a member of any cluster, stop matriarchd and move state.a and state.b away")
         }
         for directory in [configuration.dataDirectory, configuration.dataDirectory + ".adopted"] {
             try RestoreDestination(directory).checkEmpty()
         }
         guard configuration.bootstrapExpect == 1 else {
             let advice =
-                "one node begins the new cluster, and the others join it: set bootstrap_expect = 1 here"
+                "the new cluster starts on this node alone, and the other nodes join later: set "
+                + "bootstrap_expect = 1 here"
             throw Problem(description: advice, code: .configuration)
         }
     }
@@ -120,11 +121,12 @@ struct RestoreCommand: Subcommand {
             nil, invocation.arguments.filter { $0.key == .from }, as: RestoreSource.self,
             silence: .seconds(90))
         guard let source = reply.value else {
-            let advice = reply.code == .unreachable ? " With --repository a restore needs no agent" : ""
+            let advice =
+                reply.code == .unreachable ? " To restore without a running agent, use --repository" : ""
             throw Problem(description: (reply.failure ?? reply.code.meaning) + advice, code: reply.code)
         }
         if let why = source.whyNoMark ?? source.mark?.failure {
-            Transcript.complain("warning: \(why); only what the archive has already can be restored\n")
+            Transcript.complain("warning: \(why); only WAL that is already in the archive can be restored\n")
         }
         return source
     }
@@ -138,7 +140,8 @@ struct RestoreCommand: Subcommand {
         if names.count == 1 || names.contains(own) { return names.count == 1 ? names[0] : own }
         if names.isEmpty { throw BackupError("\(repository.location) holds no backups") }
         throw BackupError(
-            "\(repository.location) holds \(names.joined(separator: ", ")): set cluster_name to one"
+            "\(repository.location) holds backups of several clusters "
+                + "(\(names.joined(separator: ", "))): set cluster_name to one of them"
         )
     }
 
@@ -152,7 +155,9 @@ struct RestoreCommand: Subcommand {
         } catch {
             // After other errors pgBackRest may still read the file's copy.
             guard error.status == 95 else { return }
-            let advice = "give the passphrase that it was set up with, if any, by --passphrase-file"
+            let advice =
+                "use --passphrase-file to give the passphrase that the repository was "
+                + "created with, if it has one"
             throw BackupError("\(repository.location) can't be decrypted: \(advice)")
         }
     }
@@ -183,7 +188,9 @@ struct RestoreCommand: Subcommand {
         let plan = chosen.plan
         if let why = chosen.catalog.noteFailure, request.repository != nil {
             Transcript.complain(
-                "warning: \(why); the access rules are the backup's, and the timeline may be a copy's\n")
+                "warning: \(why); the access rules are taken from the backup, and the chosen "
+                    + "timeline may belong to a copy of the cluster\n"
+            )
         }
         if let damage = plan.damage { Transcript.complain("warning: \(damage)\n") }
         // A new cluster has no clients yet, and may be the only way back.
@@ -207,7 +214,7 @@ struct RestoreCommand: Subcommand {
                 defer { meter.end() }
                 let outcome = try restore.run(as: work.name, isWanted: isWanted, onProgress: meter.show)
                 receipt.lastTransaction = outcome.lastCommit?.description
-                let last = outcome.lastCommit.map { ["the last transaction that was restored is of \($0)"] }
+                let last = outcome.lastCommit.map { ["the last restored transaction was committed at \($0)"] }
                 receipt.lines = outcome.notes + (last ?? [])
                 if request.copy == nil, let note = chosen.catalog.note { try restore.keepRules(of: note) }
                 receipt.lines +=
@@ -235,7 +242,8 @@ struct RestoreCommand: Subcommand {
         let (path, user) = (directory.shellWord, OwnUser.name.shellWord)
         let local = "psql -h \(path) -p \(port) -U \(configuration.adminRole.shellWord) postgres"
         return [
-            "the restored Postgres takes sessions on 127.0.0.1:\(port), with the passwords of that time",
+            "the restored Postgres accepts connections on 127.0.0.1:\(port), with the passwords "
+                + "that were valid at the restored point in time",
             "connect:  psql -h 127.0.0.1 -p \(port) -U \(configuration.operatorRole.shellWord) postgres",
         ] + (copy.socketDirectory == nil ? [] : ["or, without a password:  sudo -u \(user) \(local)"]) + [
             "stop it:  sudo -u \(user) \(copy.controlProgram.shellWord) stop -D \(path)",
@@ -248,8 +256,8 @@ struct RestoreCommand: Subcommand {
         let notes = try CopyAdoption(of: directory, by: instance).run()
         try Restore.finish(in: configuration.dataDirectory + ".adopted")
         return notes + [
-            "now start matriarchd here, and then on the other members, which join the new cluster",
-            "its backups need a repository of their own: keep the old one as it is",
+            "now start matriarchd on this node, and then on the other members, which join the new cluster",
+            "the new cluster needs its own backup repository: leave the old repository unchanged",
         ]
     }
 }

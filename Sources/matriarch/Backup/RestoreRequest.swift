@@ -66,10 +66,18 @@ struct RestoreRequest {
     private static func copy(_ invocation: Invocation) throws(Problem) -> (directory: String, port: UInt16)? {
         if invocation.has(.newCluster) {
             if let flag = [Flag.directory, .port].first(where: invocation.has) {
-                throw Problem(description: "--\(flag): a new cluster takes that from its settings file")
+                throw Problem(
+                    description:
+                        "--\(flag): can't be used with --new-cluster, which takes this value "
+                        + "from the settings file"
+                )
             }
             guard invocation.has(.repository) else {
-                throw Problem(description: "--new-cluster: needs --repository, since no agent can name it")
+                throw Problem(
+                    description:
+                        "--new-cluster: needs --repository, because there is no running agent to "
+                        + "ask for the repository"
+                )
             }
             return nil
         }

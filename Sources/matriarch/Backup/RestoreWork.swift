@@ -31,7 +31,8 @@ struct RestoreWork {
     func check(needing bytes: UInt64) throws {
         if let other = Restore.unfinished(in: path) {
             guard other != name else { return }
-            throw BackupError("\(path) holds a failed restore of \(other): repeat that one, or remove it")
+            throw BackupError(
+                "\(path) holds a failed restore of \(other): repeat that restore, or remove the directory")
         }
         if let lack = try process.asOperator({ try room.lack(of: bytes, for: "the restore") }) {
             throw BackupError(lack)
@@ -54,21 +55,24 @@ struct RestoreWork {
         var callOff: String?
         do {
             guard lock != nil else {
-                throw BackupError("\(OwnUser.name) may not enter the directories above it")
+                throw BackupError(
+                    "\(OwnUser.name) has no permission to enter the parent directories of \(path)")
             }
             try work {
-                callOff = callOff ?? room.exhaustion.map { "the restore was called off: \($0)" }
+                callOff = callOff ?? room.exhaustion.map { "the restore was cancelled: \($0)" }
                 return callOff == nil && RestoreProcess.isWanted()
             }
         } catch {
             if !RestoreProcess.isWanted() { callOff = "the restore was interrupted" }
             if callOff == nil, Restore.unfinished(in: path) != nil {
                 throw BackupError(
-                    "\(error)\n\(path) keeps the restore of \(name), and no Postgres runs there. The log of "
-                        + "its replay is \(log). Correct the cause, in the settings files there if need be, "
-                        + "and repeat the command to go on; or remove the directory")
+                    "\(error)\n\(path) still holds the unfinished restore of \(name), and Postgres "
+                        + "is not running in it. The log of the WAL replay is \(log). Fix the "
+                        + "cause, if necessary in that directory's settings files, "
+                        + "and repeat the command to continue; or remove the directory")
             }
-            throw BackupError("\(callOff ?? "\(error)")\n\(path): no Postgres runs there\(remove())")
+            throw BackupError(
+                "\(callOff ?? "\(error)")\n\(path): Postgres is not running in this directory\(remove())")
         }
     }
 
@@ -76,7 +80,7 @@ struct RestoreWork {
         do {
             try Restore.empty(path)
             try process.asOperator { try destination.unmake(below: existing) }
-            return ", and what was restored is removed"
-        } catch { return "; remove what is left (\(error))" }
+            return ", and the restored files were removed"
+        } catch { return "; remove the remaining files by hand (\(error))" }
     }
 }

@@ -15,7 +15,9 @@ struct VerifyCommand: Subcommand {
                 guard let news else { return }
                 if news.member != member { meter.tell("restore test on \(news.member)") }
                 if let progress = news.progress { meter.show(progress) }
-                if let refusal = news.refusal { meter.tell("\(news.member) gives up: \(refusal)") }
+                if let refusal = news.refusal {
+                    meter.tell("\(news.member) gave up the restore test: \(refusal)")
+                }
                 member = news.member
             })
         meter.end()

@@ -46,7 +46,9 @@ struct AccessCommand: Subcommand {
         if !away.isEmpty {
             let names = away.joined(separator: ", ")
             Transcript.complain(
-                "warning: not in force yet on \(names): a member catches up when it is back\n")
+                "warning: not in force yet on \(names): an unreachable member applies the "
+                    + "change when it is back\n"
+            )
         }
         return code
     }
@@ -57,7 +59,8 @@ struct AccessCommand: Subcommand {
         conversation.show(AccessListing.self) { listing in
             StandardOutput.write(invocation.has(.maps) ? listing.ident : listing.rules)
             guard listing.isRedacted else { return }
-            Transcript.complain("note: only root and the agent's user see secrets and the rules' comments\n")
+            Transcript.complain(
+                "note: secrets and comments in the rules are shown only to root and the agent's user\n")
         }
     }
 
@@ -66,7 +69,7 @@ struct AccessCommand: Subcommand {
         return reply.then { decision in
             if invocation.wantsJSON { StandardOutput.write(json: reply.json ?? []) }
             let verdict = decision.allowed ? "allowed" : "refused"
-            let place = decision.line.map { "line \($0)" } ?? "a line of the agents"
+            let place = decision.line.map { "line \($0)" } ?? "a rule that Matriarch adds itself"
             conversation.tell(
                 decision.text.map { "\(verdict) by \(place): \($0)" } ?? "refused: no line matches")
             if let remark = decision.remark { conversation.tell(remark) }

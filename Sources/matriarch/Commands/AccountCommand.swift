@@ -18,7 +18,8 @@ struct AccountCommand: Subcommand {
             let isInUse = error.state == SQLState("55006")
             let canForce = invocation.entry.id == .databaseDrop && !invocation.has(.force)
             let remedy =
-                isInUse && canForce ? "\n--force ends the sessions that are connected to the database" : ""
+                isInUse && canForce
+                ? "\n--force terminates the sessions that are connected to the database" : ""
             let login = error.exitCode == .notPermitted ? "\n" + access.remedy : ""
             return fail(error.exitCode, "\(error.advice)\(remedy)\(login)")
         }
@@ -150,7 +151,7 @@ struct AccountCommand: Subcommand {
     private func isAgreed() -> Bool {
         if invocation.has(.yes) || !StandardInput.isTerminal { return true }
         // The question goes to stderr, because stdout has one value with `--json`.
-        Transcript.complain("Database \(name) and all its data will be dropped. Type yes to go on:\n")
+        Transcript.complain("Database \(name) and all its data will be dropped. Type yes to continue:\n")
         if readLine() == "yes" { return true }
         warn("nothing was changed; type yes, or pass --yes")
         return false
@@ -168,7 +169,9 @@ struct AccountCommand: Subcommand {
             guard configuration.proxyPort != 0 else {
                 throw PostgresError(
                     .refused, "proxy_port is 0 on this node",
-                    "the application's URL names that port; set it, or use another node")
+                    "the application's URL needs the proxy's port; set proxy_port, or run this "
+                        + "command on another node"
+                )
             }
             // The status is fetched first, so that nothing can fail between setting the password and printing
             // it.
@@ -179,10 +182,13 @@ struct AccountCommand: Subcommand {
             request.isSuperuser = invocation.has(.superuser)
             let password = try perform(request).password ?? ""
             if hosts.isEmpty {
-                warn("the agent did not list the members, so the URL names only this node")
+                warn("the agent did not list the members, so the URL contains only this node")
             }
             if configuration.proxyPoolerPort != 0 {
-                warn("proxy_port leads to a pooler: add user and database \(name) to its settings")
+                warn(
+                    "proxy_port routes to a connection pooler: add user and database \(name) to "
+                        + "the pooler's settings"
+                )
             }
             let url = ConnectionURL(
                 hosts: hosts.isEmpty ? [.init(address: configuration.nodeAddress)] : hosts,
@@ -201,7 +207,7 @@ struct AccountCommand: Subcommand {
             let owner = Accounts.detachedName(name)
             endElsewhere(after: try perform(AccountRequest(.detach, name)))
             tell(
-                "\(app) is detached. Its database \(name) stays, and belongs to \(owner)",
+                "\(app) is detached. Its database \(name) is kept, and is owned by \(owner)",
                 .detached(app: app, database: name, owner: owner))
         }
     }

@@ -14,7 +14,10 @@ struct CertificateCommand: Subcommand {
             }
             if answer.ownCertificates.isEmpty { return .done }
             let names = answer.ownCertificates.joined(separator: ", ")
-            Transcript.complain("warning: Postgres on \(names) presents a certificate of another authority\n")
+            Transcript.complain(
+                "warning: Postgres on \(names) uses a certificate that was not issued by this "
+                    + "certificate authority\n"
+            )
             return .done
         }
     }

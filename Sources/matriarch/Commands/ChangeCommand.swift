@@ -52,7 +52,7 @@ struct ChangeCommand: Subcommand {
             return nil
         }
         if code == .done, let closing { conversation.tell(closing) }
-        let late = "not done within \(timeout.wholeSeconds) s, and the cluster keeps trying: "
+        let late = "not done within \(timeout.wholeSeconds) s, but the cluster keeps trying: "
         return code ?? fail(poller.codeWhenLate, late + (told ?? "see `matriarch status`"))
     }
 

@@ -26,7 +26,8 @@ struct ConfigCommand: Subcommand {
         if code != .done, let waiting { warn("\(waiting)") }
         let away = wanted.tls == nil && wanted.tlsNames == nil ? [] : pendingMembers()
         if code == .done, !away.isEmpty, !invocation.has(.noWait) {
-            conversation.tell("not in force on \(away.joined(separator: ", ")) yet, which can't be reached")
+            conversation.tell(
+                "the change is not yet in force on \(away.joined(separator: ", ")), which can't be reached")
         }
         return code
     }
@@ -47,11 +48,15 @@ struct ConfigCommand: Subcommand {
         }
         let away = pending.filter { !$0.reachable && !$0.role.isWithoutData }.map(\.name)
         if let first = away.first, security.isTLSChanging {
-            return "tls waits for \(away.joined(separator: ", ")), which can't be reached: bring the missing "
-                + "members back, or remove those that are gone for good (`matriarch member remove \(first)`)"
+            return
+                "the change of tls is waiting for \(away.joined(separator: ", ")), which can't be "
+                + "reached: bring the missing members back, or remove those that are gone for good "
+                + "(`matriarch member remove \(first)`)"
         }
         let names = pending.filter(\.reachable).map(\.name).joined(separator: ", ")
-        return "TLS is \(security.tls.rawValue): waiting for \(names.isEmpty ? "the primary" : names)"
+        return
+            "TLS is \(security.tls.rawValue): waiting for "
+            + "\(names.isEmpty ? "the primary" : names) to apply the change"
     }
 
     private func lines() -> Conversation.Reply<[SharedSettingLine]> {

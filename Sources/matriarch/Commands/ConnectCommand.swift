@@ -36,14 +36,15 @@ struct ConnectCommand: Subcommand {
         }
         warn("the login of \(configuration.operatorRole) is refused: \(refusal.serverMessage)")
         if let code = runAsAgent() { return code }
-        let elsewhere = "set PGUSER to another role, or run this on the primary, where it needs no password"
+        let elsewhere =
+            "set PGUSER to another role, or run this command on the primary, where no password is needed"
         guard refusal.message.contains("authentication failed") || refusal.state == SQLState("28P01") else {
             warn("\(elsewhere)")
             return becomePsql(at: place)
         }
         warn(
-            "give psql the present password, \(elsewhere). `matriarch password rotate operator` "
-                + "sets a new one")
+            "give psql the current password, \(elsewhere). `matriarch password rotate operator` "
+                + "sets a new password")
         unsetenv("PGPASSWORD")
         return becomePsql(at: place.filter { $0.key != "password" })
     }
@@ -103,7 +104,7 @@ struct ConnectCommand: Subcommand {
             try user.become()
             user.exportHome()
         } catch {
-            warn("could not become the agent's user; run this as that user")
+            warn("could not switch to the agent's operating system user; run this command as that user")
             return false
         }
         return true

@@ -50,7 +50,7 @@ struct DoctorCommand: Subcommand {
     private static func settingFindings(_ sources: ConfigurationSources) -> [Finding] {
         switch Configuration.read(sources) {
         case .ok(_, let notices):
-            if notices.isEmpty { return [Finding(.ok, "settings", "all are understood")] }
+            if notices.isEmpty { return [Finding(.ok, "settings", "all settings are valid")] }
             return notices.map { Finding(.note, "settings", "\($0)") }
         case .refused(let errors):
             return errors.map {

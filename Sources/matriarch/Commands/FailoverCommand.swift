@@ -11,6 +11,8 @@ struct FailoverCommand: Subcommand {
     /// A region move first moves standbys and votes, and may need a second attempt at promotion.
     private static let regionMoveTimeout = timeout * 2
     private static let listeningTime = Duration.seconds(3)
+    /// How long the command waits for the events that contain the measured downtime.
+    private static let eventsTimeout = Duration.seconds(5)
     private static let pollInterval = Duration.milliseconds(100)
     let conversation: Conversation
 
@@ -120,7 +122,22 @@ struct FailoverCommand: Subcommand {
 
     private func tell(_ story: some SwitchoverStory, _ answer: CommandAnswer) -> ExitCode {
         let (code, last) = watch(story)
-        return code == .done ? finish(answer, under: last?.primary) : code
+        guard code == .done else { return code }
+        // The story of `region move` has its own last line, which names the primary.
+        if story is FailoverStory, !invocation.wantsJSON, let last { tellSummary(last) }
+        return finish(answer, under: last?.primary)
+    }
+
+    /// Prints who is primary now. A failure to read the events only leaves the downtime out of that line.
+    private func tellSummary(_ report: StatusReport) {
+        guard let primary = report.primary else { return }
+        var events: [LoggedEvent] = []
+        _ = conversation.ask(
+            .events, [.node: primary], as: LoggedEvent.self, silence: Self.eventsTimeout,
+            each: { event, _ in
+                if let event { events.append(event) }
+            })
+        conversation.tell(FailoverStory.summary(primary: primary, term: report.term, events: events))
     }
 
     /// - Returns: the status that ended the story, if it ended well.
@@ -142,15 +159,16 @@ struct FailoverCommand: Subcommand {
                 lastReason = report.blockage?.reason ?? work ?? report.reason
                 if story.isComplete { return (.done, report) }
                 if story.wasAbandoned(report) {
-                    let reason = "the switchover was aborted, \(report.primary ?? "no member") is primary; "
-                    return (fail(.refused, reason + "`matriarch events` says why"), nil)
+                    let reason =
+                        "the switchover was aborted, and \(report.primary ?? "no member") is primary; "
+                    return (fail(.refused, reason + "`matriarch events` shows the reason"), nil)
                 }
             }
             let waited = began.elapsed.wholeSeconds
             if let line = reminder.line(after: waited, reason: lastReason) { conversation.tell(line) }
             return nil
         }
-        let late = "not finished within \(timeout.wholeSeconds) s, and the cluster keeps trying: "
+        let late = "not finished within \(timeout.wholeSeconds) s, but the cluster keeps trying: "
         return outcome ?? (fail(poller.codeWhenLate, late + (lastReason ?? "see `matriarch status`")), nil)
     }
 

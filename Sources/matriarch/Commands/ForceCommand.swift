@@ -34,7 +34,7 @@ struct ForceCommand: Subcommand {
         var done: Conversation.Accepted?
         (code, done) = conversation.askForChange(arguments)
         guard code == .done, let done else { return code }
-        let hasBegun = "The override has begun, and is recorded in the cluster's history"
+        let hasBegun = "The forced operation has started, and is recorded in the cluster's history"
         if invocation.has(.noWait) {
             tell(done, hasBegun)
             return .done
@@ -47,7 +47,7 @@ struct ForceCommand: Subcommand {
     /// Waits until a primary accepts writes.
     private func follow() -> ExitCode {
         if let before { return FailoverCommand(conversation: conversation).awaitSurvivor(before) }
-        return ChangeCommand(conversation: conversation).watch("The cluster takes writes again", \.writable)
+        return ChangeCommand(conversation: conversation).watch("The cluster accepts writes again", \.writable)
     }
 
     /// Asks the agent what would be lost. The plan is nil if a primary accepts writes in the meantime.

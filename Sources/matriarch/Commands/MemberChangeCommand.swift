@@ -20,9 +20,9 @@ struct MemberChangeCommand: Subcommand {
     /// What a removed machine still knows, and the commands that end that.
     private var knowledge: [String] {
         [
-            "That machine keeps its copy of the data, the cluster secret, the key of the agents' certificate",
+            "The removed machine keeps its data, the cluster secret, the key of the agents' certificate",
             "authority, both passwords and any secret in the access rules. Unless you trust it or erase it,",
-            "run on a member after the removal:",
+            "run these commands on a remaining member after the removal:",
             "matriarch secret rotate",
             "matriarch password rotate replication",
             "matriarch password rotate operator",
@@ -36,7 +36,7 @@ struct MemberChangeCommand: Subcommand {
 
     func demoteVoter() -> ExitCode {
         preliminaries()
-            ?? ChangeCommand(conversation: conversation).run(closing: "\(name) votes no more") {
+            ?? ChangeCommand(conversation: conversation).run(closing: "\(name) is no longer a voter") {
                 isVoter(in: $0) == false
             }
     }

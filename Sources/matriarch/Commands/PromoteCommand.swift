@@ -23,7 +23,7 @@ struct PromoteCommand: Subcommand {
             conversation.tell("Nothing was changed")
             return .done
         }
-        return ChangeCommand(conversation: conversation).watch("The cluster takes writes", \.writable)
+        return ChangeCommand(conversation: conversation).watch("The cluster accepts writes", \.writable)
     }
 
     /// The leader answers once it has had a fresh look at the source.

@@ -16,7 +16,9 @@ struct ReinitCommand: Subcommand {
             guard report.leader == name, let source = report.source, source.hasOtherSystem == true else {
                 return nil
             }
-            return "\(name) can't clone the source: \(source.failure ?? "it has another system identifier")"
+            return
+                "\(name) can't clone the source: "
+                + "\(source.failure ?? "the source has another system identifier")"
         }
         return change.run(closing: "\(name) is cloned and streaming again") { report in
             guard let line = report.members.first(where: { $0.name == name }) else { return false }

@@ -33,7 +33,9 @@ struct ReleaseCommand: Subcommand {
             // An agent that is starting or exiting has the state, but no control socket.
             if code == .unreachable { return releaseNode() }
             if code == .tryAgain, !lastTry.isPast { return nil }
-            let hint = "; if the others are released, stop matriarchd here and run this again"
+            let hint =
+                "; if the other members are already released, stop matriarchd on this node and "
+                + "run this command again"
             let isAlone = code == .tryAgain && conversation.status()?.writable != true
             return fail(code, (failure ?? code.meaning) + (isAlone ? hint : ""))
         } ?? late()
@@ -53,7 +55,8 @@ struct ReleaseCommand: Subcommand {
             switch outcome.code {
             case .tryAgain: return nil
             case .usage:
-                return fail(.tryAgain, "matriarchd ended before it knew of the release: start it again")
+                return fail(
+                    .tryAgain, "matriarchd exited before it learned of the release: start matriarchd again")
             default: return show(outcome)
             }
         } ?? late()
@@ -64,7 +67,7 @@ struct ReleaseCommand: Subcommand {
         var outcome = agentProgram(invocation.has(.dryRun) ? ["--check"] : [])
         if outcome.code == .done, invocation.has(.dryRun) { return show(plan: outcome.lines) }
         if outcome.code == .usage {
-            guard conversation.isAgreed(to: ["matriarchd does not run here"] + outcome.lines) else {
+            guard conversation.isAgreed(to: ["matriarchd is not running on this node"] + outcome.lines) else {
                 return .refused
             }
             outcome = agentProgram(["--yes"])
@@ -79,7 +82,8 @@ struct ReleaseCommand: Subcommand {
         if geteuid() == 0 {
             guard let owner = places.compactMap({ try? Files.owner(of: $0) }).first(where: { $0.uid != 0 })
             else {
-                let reason = "there is no state in \(places[0]), so there is nothing to release"
+                let reason =
+                    "there are no Matriarch state files in \(places[0]), so there is nothing to release"
                 return Outcome(code: .refused, error: "matriarch: \(reason)\n")
             }
             words = ServiceUser(owner).running(words)
@@ -89,7 +93,8 @@ struct ReleaseCommand: Subcommand {
                 words[0], Array(words.dropFirst()), until: .never)
             guard case .status(let status) = exit else {
                 return Outcome(
-                    code: .refused, error: "matriarch: matriarchd --release: \(exit): run this again\n")
+                    code: .refused,
+                    error: "matriarch: matriarchd --release: \(exit): run this command again\n")
             }
             let lines = output.split(whereSeparator: \.isNewline).map(String.init)
             return Outcome(code: ExitCode(rawValue: status) ?? .refused, lines: lines, error: error)
@@ -108,6 +113,10 @@ struct ReleaseCommand: Subcommand {
     }
 
     private func late() -> ExitCode {
-        fail(.tryAgain, "matriarchd has not ended yet: its log says what it waits for. Then run this again")
+        fail(
+            .tryAgain,
+            "matriarchd has not exited yet: its log shows what it is waiting for. Run this command "
+                + "again when it has exited"
+        )
     }
 }

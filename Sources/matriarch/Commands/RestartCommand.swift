@@ -59,10 +59,14 @@ struct RestartCommand: Subcommand {
         var poller = StatusPoller(conversation)
         guard let before = settledStatus(&poller, within: settling) else { return poller.code }
         guard before.writable || before.followsSource else {
-            return fail(.tryAgain, "there is no writable primary: nothing is restarted")
+            return fail(.tryAgain, "there is no writable primary: nothing was restarted")
         }
         for member in absentStandbys(before) {
-            tell(.warning("\(member.name) is not restarted: it runs no standby (\(member.state.rawValue))"))
+            tell(
+                .warning(
+                    "\(member.name) is not restarted: it is not running as a standby "
+                        + "(\(member.state.rawValue))"
+                ))
         }
         var replicas: [String] = []
         for name in before.members.filter({ $0.role == .replica && $0.name != before.primary }).map(\.name) {
@@ -76,7 +80,8 @@ struct RestartCommand: Subcommand {
             replicas.append(name)
             let code = restart(name, tell)
             guard code == .done else {
-                return fail(code, "the rolling restart stops at \(name): no other member is restarted")
+                return fail(
+                    code, "the rolling restart stopped at \(name): the remaining members are not restarted")
             }
             let waited = wait(for: name) { isHealthy(name, $0) }
             guard waited == .done else { return stopped(at: name, waited) }
@@ -140,7 +145,7 @@ struct RestartCommand: Subcommand {
     private func stopped(at name: String, _ code: ExitCode) -> ExitCode {
         return fail(
             code,
-            "\(name) is not healthy again within \(RestartCommand.timeout.wholeSeconds) s: "
-                + "no other member is restarted; see `matriarch status`")
+            "\(name) did not become healthy again within \(RestartCommand.timeout.wholeSeconds) s: "
+                + "the remaining members are not restarted; see `matriarch status`")
     }
 }

@@ -30,7 +30,7 @@ struct RotateCommand: Subcommand {
             let missing = (status.security?.withFormerSecret ?? []).filter { !lostProxies.contains($0) }
             if !missing.isEmpty {
                 let names = SecurityStatus.laggards(missing, away: status.away)
-                throw Rotation.Failure(.tryAgain, "the last rotation has not reached \(names)")
+                throw Rotation.Failure(.tryAgain, "the previous rotation has not reached \(names)")
             }
             return .planOfSecret(before, status)
         }
@@ -54,13 +54,15 @@ struct RotateCommand: Subcommand {
         if invocation.has(.dryRun) { return .planOfPassword(role, before, try rotation.status()) }
         var replayEnd: Deadline?
         let (status, progress) = try rotation.carryOut([.password: password]) { status, security in
-            guard let primary = status.primary, status.writable else { return "no primary is open" }
+            guard let primary = status.primary, status.writable else { return "no primary accepts writes" }
             let waiting = security.pending.filter { $0 == primary || !status.away.contains($0) }
-            guard waiting.isEmpty else { return "it is not in force on \(waiting.joined(separator: ", "))" }
+            guard waiting.isEmpty else {
+                return "the new password is not in force on \(waiting.joined(separator: ", "))"
+            }
             guard role == .replication, security.isPasswordSpreading, status.away.isEmpty else { return nil }
             let end = replayEnd ?? Deadline.after(Self.replayTime)
             replayEnd = end
-            return end.isPast ? nil : "a standby has not replayed it"
+            return end.isPast ? nil : "a standby has not yet replayed the password change"
         }
         return .password(role, progress, status)
     }

@@ -15,7 +15,7 @@ struct ScheduleCommand: Subcommand {
         let time: ScheduleTime
         do { time = try ScheduleTime(text) } catch { return fail(.usage, "--at \(error)") }
         if let zone = time.assumedZone {
-            let line = "'\(text)' is read in the time zone \(zone)"
+            let line = "'\(text)' is interpreted in the time zone \(zone)"
             if invocation.wantsJSON {
                 Transcript.complain("note: \(line)\n")
             } else {
@@ -35,7 +35,8 @@ struct ScheduleCommand: Subcommand {
         }
         guard code == .done else { return code }
         if isLost {
-            return fail(.tryAgain, "the cluster has not kept the \(kind.rawValue): schedule it again")
+            return fail(
+                .tryAgain, "the cluster did not save the scheduled \(kind.rawValue): schedule it again")
         }
         conversation.tell("`matriarch \(kind.rawValue) --abort` cancels it")
         return .done
@@ -58,8 +59,8 @@ struct ScheduleCommand: Subcommand {
         }
         if code == .done, let waiting {
             Transcript.complain(
-                "warning: a \(waiting.text) is still scheduled for \(waiting.date): give --abort again to "
-                    + "cancel it\n")
+                "warning: a \(waiting.text) is still scheduled for \(waiting.date): run the command "
+                    + "with --abort again to cancel it\n")
         }
         return code
     }

@@ -12,7 +12,7 @@ struct SessionsCommand: Subcommand {
         succeed(list, lines: list.table)
         if invocation.wantsJSON { return .done }
         for (node, why) in list.unanswered.sorted(by: <) {
-            warn("the clients of \(node) are unknown: \(why)")
+            warn("could not list the clients of \(node): \(why)")
         }
         return .done
     }

@@ -43,7 +43,7 @@ struct SettingsFileCommand: Subcommand {
         }
         let (code, tried) = change.askForChange(change.agentArguments)
         guard let tried else { return code }
-        return show(differences, remarks: tried.answer.lines + ["This was a dry run: nothing is changed"])
+        return show(differences, remarks: tried.answer.lines + ["This was a dry run: nothing was changed"])
     }
 
     @discardableResult

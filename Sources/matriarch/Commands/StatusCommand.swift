@@ -81,7 +81,7 @@ struct StatusCommand: Subcommand {
             if let last, !isKnown(in: last.report) { return .refused }
             var lines = last.map { self.lines($0.report, screen) } ?? []
             if let failure = reply.failure {
-                let age = last.map { " What follows is \($0.at.elapsed.wholeSeconds) s old." }
+                let age = last.map { " The status below is \($0.at.elapsed.wholeSeconds) s old." }
                 lines =
                     screen.hang(screen.paint(failure + "." + (age ?? ""), .bad), behind: "") + [""] + lines
             }

@@ -12,7 +12,11 @@ struct URLCommand: Subcommand {
             let named = ConnectionURL.hosts(namedBy: invocation)
         else { return .usage }
         guard named.isEmpty || invocation[.region] == nil else {
-            return fail(.usage, "--region orders the members, and --host names none: give one of the two")
+            return fail(
+                .usage,
+                "--region and --host exclude each other: --region sorts the members in the URL, "
+                    + "and --host replaces them"
+            )
         }
         var poller = StatusPoller(conversation)
         guard let report = poller.poll() else { return poller.code }
@@ -25,7 +29,10 @@ struct URLCommand: Subcommand {
         guard port != 0 else {
             let key = isReadOnly ? "proxy_readonly_port" : "proxy_port"
             return fail(
-                .refused, "\(key) is 0 on this node, which turns the port off; set it, or use another node")
+                .refused,
+                "\(key) is 0 on this node, which disables the port; set \(key), or run this "
+                    + "command on another node"
+            )
         }
         let region = invocation[.region]
         if let region, !report.members.contains(where: { $0.region == region }) {

@@ -101,7 +101,10 @@ struct UpgradeCommand: Subcommand {
     /// - Returns: the findings, unless there is an obstacle or an error.
     private func check(_ arguments: Arguments) -> (ExitCode, UpgradeReport?) {
         if arguments[.to] != nil {
-            conversation.tell("the members check the upgrade; with many tables that takes minutes")
+            conversation.tell(
+                "the members are checking whether the upgrade is possible; with many tables "
+                    + "this can take minutes"
+            )
         }
         let reply = conversation.ask(nil, arguments, as: UpgradeReport.self, silence: nil)
         guard let report = reply.value else { return (reply.failed(), nil) }
@@ -116,7 +119,7 @@ struct UpgradeCommand: Subcommand {
                     + "that much write downtime, and a few seconds more")
         }
         if report.obstacles.isEmpty { return (.done, report) }
-        let reason = "the upgrade has obstacles; nothing was changed"
+        let reason = "the checks found obstacles to the upgrade; nothing was changed"
         if invocation.wantsJSON {
             StandardOutput.write(
                 jsonOf: Both(first: CommandFailure(.refused, reason: reason), second: report))
@@ -143,7 +146,7 @@ struct UpgradeCommand: Subcommand {
         let (code, accepted) = conversation.askForChange(arguments)
         guard let answer = accepted?.answer else { return code }
         var poller = StatusPoller(conversation)
-        var (told, reason) = ("", "the request is not committed")
+        var (told, reason) = ("", "the request is not committed yet")
         let outcome = Wait.run(Self.timeout, every: .milliseconds(100)) { wait -> ExitCode? in
             guard let status = poller.poll(), let version = status.document,
                 version >= answer.document ?? version
@@ -151,13 +154,15 @@ struct UpgradeCommand: Subcommand {
                 return nil
             }
             switch judge(status) {
-            case .lost: return fail(.tryAgain, "the leader changed, and nothing was begun: run this again")
+            case .lost:
+                return fail(
+                    .tryAgain, "the Raft leader changed before the operation started: run this command again")
             case .failed(let why): return fail(.refused, why)
             case .done: return conclude(answer, status, findings)
             case .opening: reason = status.reason ?? "the members are starting"
             case .working:
                 wait.progress()
-                let clones = "the members are being cloned; `matriarch status` shows how far they are"
+                let clones = "the members are being cloned; `matriarch status` shows their progress"
                 let summary = status.source == nil ? status.upgrade?.summary ?? told : clones
                 if summary != told { conversation.tell(summary) }
                 told = summary

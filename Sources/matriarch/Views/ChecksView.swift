@@ -21,5 +21,6 @@ struct ChecksView {
     }
 
     private static let legend =
-        "CHECKS in `matriarch status` counts the groups pg, vm and role. Readiness shows below its table."
+        "The CHECKS column of `matriarch status` counts the groups pg, vm and role. Readiness "
+        + "problems are listed below the status table."
 }

@@ -14,7 +14,7 @@ struct EventsView {
             let first = screen.hang(screen.paint(story.text, .strong), behind: heading(story.opening))
             guard !story.opening.phases.isEmpty else { return first }
             let indent = String(repeating: " ", count: heading(story.opening).count)
-            let total = story.downtime ?? "\(Story.length(story.milliseconds)) in all"
+            let total = story.downtime ?? "\(Story.length(story.milliseconds)) in total"
             return first
                 + screen.hang(total + phases(story.opening, opening: ": ", closing: ""), behind: indent)
         }

@@ -50,7 +50,10 @@ struct ExplainView {
     private func details(_ member: Explanation.Candidate) -> [String] {
         var lines = reasons(member)
         if let waitsFor = member.waitsFor { lines.append("reports: \(waitsFor)") }
-        if let rule = member.rule { lines.append("rule \(rule): \(member.ruleWhy ?? "of a newer version")") }
+        if let rule = member.rule {
+            lines.append(
+                "rule \(rule): \(member.ruleWhy ?? "this rule is from a newer version of Matriarch")")
+        }
         return lines
     }
 

@@ -1,4 +1,5 @@
 import Consensus
+import Control
 import Supervision
 
 /// Reports a switchover step by step, from one status after another.
@@ -116,6 +117,16 @@ struct FailoverStory: SwitchoverStory {
         return lines
     }
 
+    /// The last line of a successful switchover. It names the primary, and gives the write downtime that the
+    /// primary measured when it began to accept writes. The downtime is left out if `events` has none.
+    static func summary(primary: String, term: Term, events: [LoggedEvent]) -> String {
+        let line = "\(primary) is now the primary."
+        let opening = events.first { $0.isOf(.open) && $0.node == primary && $0.term == term }
+        guard let downtime = opening?.downtime else { return line }
+        let length = (downtime.isLowerBound ? "at least " : "") + Story.length(Double(downtime.milliseconds))
+        return "\(line) Writes were paused for \(length)."
+    }
+
     private mutating func heal(_ report: StatusReport) -> [String] {
         var lines: [String] = []
         for member in report.members where !healthy.contains(member.name) && isHealthy(member.name, report) {
@@ -173,7 +184,7 @@ struct SurvivorStory: SwitchoverStory {
         guard report.writable, let primary = report.primary else { return news(of: report.blockage) }
         isComplete = true
         if primary == before.primary {
-            return ["INFO: \(primary) takes writes again"]
+            return ["INFO: \(primary) accepts writes again"]
         }
         let address = report.members.first { $0.name == primary }?.address ?? primary
         return [

@@ -19,7 +19,7 @@ struct RegionStory: SwitchoverStory {
 
     func opening() -> [String] {
         [
-            "Moving the leadership to \(region), where \(target) becomes primary",
+            "Moving the primary role to region \(region), where \(target) becomes primary",
             "Until the primary has stopped, `matriarch failover --abort` cancels the move",
         ]
     }
@@ -43,11 +43,11 @@ struct RegionStory: SwitchoverStory {
         let isThere = here.contains { $0.name == report.primary }
         tell(
             "stop", report.primaryRegion == region && (report.primary == nil || isThere),
-            "The primary has stopped, clients wait for \(region)")
+            "The old primary has stopped; clients are waiting for the new primary in \(region)")
         let primary = report.primary ?? ""
         tell(
             "role", isThere && report.writable,
-            "\(primary) takes writes in \(region), timeline \(report.timeline ?? 0)")
+            "\(primary) accepts writes in \(region), timeline \(report.timeline ?? 0)")
         tell("end", report.isLed(from: region), "The leadership is in \(region): \(primary) is primary")
         return lines
     }

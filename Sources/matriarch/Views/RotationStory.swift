@@ -30,7 +30,9 @@ struct RotationStory: Encodable {
     }
 
     private static func planEnd(_ status: StatusReport) -> [String] {
-        status.away.map { "\($0) is away, and would catch up when it returns" } + ["Nothing was changed"]
+        status.away.map { "\($0) is unreachable, and would receive the change when it returns" } + [
+            "Nothing was changed"
+        ]
     }
 
     static func secret(_ progress: RotationProgress, _ status: StatusReport) -> RotationStory {
@@ -40,21 +42,30 @@ struct RotationStory: Encodable {
             lines.append("New members need a copy of \(file)")
         } else {
             lines = ["The agents' certificate authority is replaced"]
-            lines.append("This node has no cluster secret: if another member has one, run this there too")
+            lines.append(
+                "This node has no cluster secret: if another member has one, run this "
+                    + "command on that member too"
+            )
         }
         if let outdated = progress.outdatedFile {
-            lines.append("warning: \(outdated) lacks the new secret: \(progress.failure ?? "")")
-            lines.append("The agents do not need it there; `matriarch doctor` says how to update each node's")
+            lines.append(
+                "warning: \(outdated) could not be updated with the new secret: \(progress.failure ?? "")")
+            lines.append(
+                "The agents do not need the new secret in that file; `matriarch doctor` shows how "
+                    + "to update the file on each node"
+            )
         }
         let away = status.security?.withFormerSecret ?? []
         lines += away.map {
-            "\($0) is away, and catches up when it returns. Until then the former "
-                + "\(progress.file == nil ? "authority" : "secret") is accepted in its name; "
-                + "`matriarch member remove \($0)` ends that"
+            "\($0) is unreachable, and receives the change when it returns. Until then the old "
+                + "\(progress.file == nil ? "certificate authority" : "secret") is still accepted "
+                + "from anyone who connects as \($0); "
+                + "`matriarch member remove \($0)` revokes that access"
         }
         if let tls = status.security?.tls, tls != .off {
             lines.append(
-                "Clients should replace their sslrootcert by what `matriarch certificate authority` prints; "
+                "Clients should replace their sslrootcert file with the output of "
+                    + "`matriarch certificate authority`; "
                     + "the old file keeps working for 4 rotations, this one included")
         }
         return RotationStory(lines, progress, away: away)
@@ -64,13 +75,13 @@ struct RotationStory: Encodable {
         -> RotationStory
     {
         var lines = ["The \(role.rawValue) password is rotated; the new one is in \(progress.file ?? "")"]
-        lines.append("Sessions that are open stay open")
+        lines.append("Existing sessions stay connected")
         if let outdated = progress.outdatedFile {
-            lines.append("\(outdated) is left as it is: it counts only when a cluster is created")
+            lines.append("\(outdated) was not updated: that file is used only when a cluster is created")
         }
-        lines += status.away.map { "\($0) is away, and catches up when it returns" }
+        lines += status.away.map { "\($0) is unreachable, and receives the change when it returns" }
         if role == .replication, status.away.isEmpty, status.security?.isPasswordSpreading == true {
-            lines.append("A standby has not replayed the change yet, and accepts the former one until it has")
+            lines.append("A standby has not replayed the change yet, and accepts the old password until then")
         }
         return RotationStory(lines, progress, away: status.away)
     }

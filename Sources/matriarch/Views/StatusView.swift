@@ -58,7 +58,8 @@ struct StatusView {
         lines += screen.hang(synchronous + (report.paused ? ", " + paused : ""), behind: "")
         if report.leader == nil, report.document != nil {
             let warning =
-                "\(report.node) has no contact with a leader: other members show their last known state"
+                "\(report.node) has no contact with a Raft leader: the other members are shown in "
+                + "their last known state"
             lines += screen.hang(screen.paint(warning, .bad), behind: "")
         }
         if let target = report.switchoverTo { lines.append("Switchover to \(target) under way") }
