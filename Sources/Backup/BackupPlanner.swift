@@ -84,7 +84,7 @@ public struct BackupPlanner: Sendable {
         let next = schedule.next(after: catalog, at: now.wall).flatMap { $0.time <= now.wall ? $0.kind : nil }
         let begun = owed ?? catalog.unfinished
         if let next, begun != .full { return Due(kind: next, reason: "it is due", isRepair: false) }
-        if let begun { return Due(kind: begun, reason: "the last one was not completed") }
+        if let begun { return Due(kind: begun, reason: "the last backup was not completed") }
         guard schedule.isAutomatic, let gap = catalog.failure else { return nil }
         return Due(kind: .differential, reason: gap)
     }

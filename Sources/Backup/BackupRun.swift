@@ -83,7 +83,9 @@ public struct BackupRun: Sendable {
             progress.take(line)
             if progress != before { onProgress(progress) }
         }
-        guard let label = progress.label else { throw BackupError("pgBackRest did not name its backup") }
+        guard let label = progress.label else {
+            throw BackupError("pgBackRest did not report the label of the new backup")
+        }
         return label
     }
 
@@ -121,7 +123,7 @@ public struct BackupRun: Sendable {
         while true {
             let archiver: RunningArchiver
             do { archiver = try RunningArchiver(instance, within: .seconds(10)) } catch {
-                throw BackupError("Postgres can't be asked whether it archives WAL: \(error)")
+                throw BackupError("can't check whether Postgres archives WAL: \(error)")
             }
             guard archiver.isOn else {
                 throw BackupError(
@@ -130,8 +132,9 @@ public struct BackupRun: Sendable {
             if archiver.command == tool.archiveCommand, try tool.isWritten(policy) { return }
             guard isWanted(), !deadline.isPast else {
                 throw BackupError(
-                    "Postgres does not archive WAL to \(policy.repository.location): see whether "
-                        + "ALTER SYSTEM has set archive_command, and `matriarch events`")
+                    "Postgres does not archive WAL to \(policy.repository.location): check whether "
+                        + "ALTER SYSTEM has set archive_command, and see `matriarch events`"
+                )
             }
             Deadline.pause(.milliseconds(200))
         }

@@ -82,7 +82,7 @@ public struct BackupCatalog: Hashable, Sendable {
 
         public var description: String {
             let files = firstFile == lastFile ? firstFile : "\(firstFile) to \(lastFile)"
-            return "the WAL archive lacks \(files), so no restore gets past \(from)"
+            return "the WAL archive lacks \(files), so a restore can't replay beyond \(from)"
         }
     }
 

@@ -7,21 +7,21 @@ public enum ExtraOption {
 
     /// Beginnings of present names, and why each is refused.
     private static let refusals: [([String], String)] = [
-        (["repo1-path", "repo1-s3-bucket"], "the place is set by --repository"),
+        (["repo1-path", "repo1-s3-bucket"], "the location is set by --repository"),
         (["repo1-cipher"], "encryption is set by --passphrase-file"),
-        (["repo1-retention", "expire-", "oldest"], "what is kept is set by --keep"),
+        (["repo1-retention", "expire-", "oldest"], "retention is set by --keep"),
         (["repo1-s3-endpoint"], "it is set by --s3-endpoint"),
         (
             ["repo1-host", "repo1-local", "tls-server", "backup-standby"],
-            "each member uses the repository itself"
+            "each member accesses the repository directly"
         ),
-        (["archive-"], "the agents rely on how WAL is archived, and none may be dropped"),
-        (["exclude", "db-include", "db-exclude", "online", "dry-run"], "a backup must be whole"),
+        (["archive-"], "the agents control how WAL is archived, and no WAL may be dropped"),
+        (["exclude", "db-include", "db-exclude", "online", "dry-run"], "a backup must be complete"),
         (
             [
                 "delta", "force", "link-", "tablespace-map", "recovery-option", "target", "type", "set",
                 "repo1-target-time", "resume", "stop-auto",
-            ], "the agents choose that for each backup and restore"
+            ], "the agents set this option for each backup and restore"
         ),
         (
             [
@@ -41,10 +41,11 @@ public enum ExtraOption {
         else { throw BackupError("must be KEY=VALUE, such as compress-type=lz4") }
         let (name, value) = (Name.present(of: String(pair.1)), String(pair.2))
         if name.hasPrefix("no-") || name.hasPrefix("reset-") {
-            throw BackupError("\(pair.1): give the option's own name, with the value n or an empty one")
+            throw BackupError(
+                "\(pair.1): give the option's name without no- or reset-, with the value n or an empty value")
         }
         if name.hasPrefix("repo"), !name.hasPrefix("repo1-") {
-            throw BackupError("\(pair.1): there are two repositories at most; see --second-repository")
+            throw BackupError("\(pair.1): at most two repositories are supported; see --second-repository")
         }
         if let refusal = refusals.first(where: { $0.0.contains(where: name.hasPrefix) }) {
             throw BackupError("\(pair.1) can't be set: \(refusal.1)")

@@ -37,7 +37,9 @@ public struct GapFilling: Sendable {
             }
             try Files.removeTree(directory)
         } catch { Log.warning("WAL can't be copied from the other repository", [("error", "\(error)")]) }
-        if count > 0 { Log.notice("missed WAL is copied from the other repository", [("files", "\(count)")]) }
+        if count > 0 {
+            Log.notice("missing WAL is copied from the other repository", [("files", "\(count)")])
+        }
         return count > 0
     }
 

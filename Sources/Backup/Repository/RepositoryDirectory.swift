@@ -20,15 +20,17 @@ struct RepositoryDirectory {
     func checkPlace(on instance: PostgresInstance) throws(BackupError) {
         let own = [instance.dataDirectory, instance.runtimeDirectory, instance.walDirectory]
         if let directory = own.compactMap(\.self).first(where: isBelow) {
-            throw BackupError("it lies in \(directory), which the agent may empty: choose another place")
+            throw BackupError(
+                "it is inside \(directory), whose contents the agent may delete: choose another location")
         }
         guard ChildProcess.ownEnvironment["MATRIARCH_UNITS"] == "separate" else { return }
-        let advice = "choose a place such as /mnt/backups"
+        let advice = "choose a location such as /mnt/backups"
         if let directory = ["/tmp", "/var/tmp"].first(where: isBelow) {
             throw BackupError("matriarchd.service has a \(directory) of its own (PrivateTmp): \(advice)")
         }
         if let directory = ["/usr", "/etc", "/boot"].first(where: isBelow), access(path, W_OK) != 0 {
-            throw BackupError("the units may not write in \(directory) (ProtectSystem): \(advice)")
+            throw BackupError(
+                "Matriarch's systemd units may not write in \(directory) (ProtectSystem): \(advice)")
         }
     }
 
@@ -50,7 +52,7 @@ struct RepositoryDirectory {
         } catch {
             let quoted = path.shellQuoted
             throw BackupError(
-                "the agent's user can't create the directory (\(error.reason)); run there as root: "
+                "the agent's user can't create the directory (\(error.reason)); run as root on that member: "
                     + "install -d -m 750 -o \(geteuid()) -g \(getegid()) \(quoted)")
         }
     }

@@ -58,7 +58,7 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
         var outcome = Outcome()
         let bench = PgBackRest(instance, stanza: stanza, directory: "\(instance.runtimeDirectory)/\(stanza)")
         do {
-            defer { Self.tidy("remove the settings file of a trial", bench.forget) }
+            defer { Self.tidy("remove the settings file of a repository test", bench.forget) }
             try bench.write(policy)
             switch step {
             case .look: outcome = try look(bench)
@@ -120,7 +120,7 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
         if found.contains(repository.stanza) { try create(repository.stanza, bench) }
         do { try create(stanza, bench) } catch {
             // A full disk takes the directories, and refuses their files.
-            Self.tidy("remove the stanza of a trial") { try delete(stanza, bench) }
+            Self.tidy("remove the stanza of a repository test") { try delete(stanza, bench) }
             throw error
         }
     }
@@ -129,7 +129,7 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
         guard try bench.allStanzas().contains(stanza) else {
             let advice =
                 !repository.isDirectory
-                ? "the endpoint must lead all members to one server"
+                ? "the S3 endpoint must route all members to the same server"
                 : "all data members must share the directory (NFS, for example); or use S3"
             throw BackupError("it is not the same repository as on the primary: \(advice)")
         }
@@ -145,7 +145,7 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
             return try tool.isWritten(policy) && archiver.command == tool.archiveCommand
                 && archiver.library.isEmpty
         }
-        guard isInForce else { throw BackupError("Postgres has not taken the archive_command") }
+        guard isInForce else { throw BackupError("Postgres has not applied the new archive_command") }
         do throws(BackupError) {
             try tool.run(
                 [PgBackRest.shortTimeoutOption, "--archive-timeout=60", "check"], within: .seconds(70))

@@ -42,8 +42,9 @@ struct CommitOrder {
 
     var warning: String? {
         guard let further, let stop else { return nil }
-        return "the restore stopped early, at a transaction with the timestamp \(stop): later ones in the "
-            + "WAL are dated before \(target), so a primary's clock was wrong. To get them too, restore "
-            + "again with --to-lsn \(beyond?.position ?? further)"
+        return
+            "the restore stopped early, at a transaction with the timestamp \(stop): later transactions "
+            + "in the WAL are dated before \(target), so a primary's clock was wrong. To get them too, "
+            + "restore again with --to-lsn \(beyond?.position ?? further)"
     }
 }

@@ -38,7 +38,9 @@ public struct RestoreDestination {
             let (mine, theirs) = (path.split(separator: "/"), other.split(separator: "/"))
             guard mine.starts(with: theirs) || theirs.starts(with: mine) else { continue }
             throw BackupError(
-                "\(path) is in or above \(other), which is the cluster's: choose another directory")
+                "\(path) is inside or contains \(other), one of the cluster's directories: choose "
+                    + "another directory"
+            )
         }
     }
 

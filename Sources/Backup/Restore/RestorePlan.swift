@@ -81,7 +81,7 @@ public struct RestorePlan: Hashable, Sendable {
             damage =
                 BackupRecord.text(ofBroken: nearest.label)
                 + (sound == nil
-                    ? ", and no earlier one reaches the target" : ", so \(backup) is restored instead")
+                    ? ", and no earlier backup reaches the target" : ", so \(backup) is restored instead")
         }
         guard nearest.hasErrors else { return }
         damage =
@@ -106,7 +106,7 @@ private struct Chooser {
             return choice
         }
         if mark == nil, catalog.openGap == nil { return nil }
-        let what = mark.map { "the present, \($0.lsn)," } ?? "the end of the archive"
+        let what = mark.map { "the current WAL position, \($0.lsn)," } ?? "the end of the archive"
         throw refusal(what, nearest: end(of: last))
     }
 
@@ -122,7 +122,8 @@ private struct Chooser {
 
     func choice(for time: RestoreTime) throws(BackupError) -> Choice {
         if let now = mark.map({ RestoreTime(microseconds: $0.time) }), time > now {
-            throw BackupError("\(time) is in the future: the nearest is the present, \(now) (--latest)")
+            throw BackupError(
+                "\(time) is in the future: the latest possible target is the current time, \(now) (--latest)")
         }
         for span in catalog.spans.reversed() where time <= lastTime(of: span) {
             // A backup's end is known to the second. Within that second it is tried if no other one serves.
@@ -154,6 +155,7 @@ private struct Chooser {
 
     private func refusal(_ what: String, nearest: String) -> BackupError {
         let reasons = [catalog.gaps.last?.description, mark?.failure].compactMap { $0 }.map { "; " + $0 }
-        return BackupError("\(what) can't be restored: the nearest that can is \(nearest)\(reasons.joined())")
+        return BackupError(
+            "\(what) can't be restored: the nearest possible target is \(nearest)\(reasons.joined())")
     }
 }

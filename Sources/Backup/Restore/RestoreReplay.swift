@@ -87,7 +87,8 @@ struct RestoreReplay {
             {
                 // Postgres stops at a time only when it meets a later commit.
                 plan.goal = .endOfArchive(end)
-                outcome.notes.append("the archive has no transaction after \(time), so all of it is restored")
+                outcome.notes.append(
+                    "the archive has no transaction after \(time), so all archived WAL is replayed")
             } else {
                 try RestoreTablespaces.unlock(in: instance.dataDirectory)
                 try judge(log, exit, control)
@@ -101,7 +102,9 @@ struct RestoreReplay {
         guard case .time(let target) = plan.goal else { return nil }
         var order = CommitOrder(target: target, lastRestored: lastCommit ?? plan.consistentAt)
         do { try UnrestoredWAL(restore).read(into: &order, isWanted) } catch {
-            return order.warning ?? "the WAL after the target was not checked for a wrong clock: \(error)"
+            return order.warning
+                ?? "the WAL after the target was not checked for commit timestamps that are out of "
+                + "order: \(error)"
         }
         return order.warning
     }
@@ -155,8 +158,8 @@ struct RestoreReplay {
         if isReached, exit == nil { return }
         var parts = ["the replay of WAL on backup \(plan.backup) did not reach \(plan.goal)"]
         if isReached { parts = ["Postgres failed after the replay of WAL on backup \(plan.backup)"] }
-        if let read { parts.append("the archive gave WAL up to \(read)") }
-        if let last = log.lastCommit { parts.append("the last transaction in it is of \(last)") }
+        if let read { parts.append("WAL was read from the archive up to \(read)") }
+        if let last = log.lastCommit { parts.append("the last replayed transaction is from \(last)") }
         parts += log.errors.isEmpty ? exit.map { ["Postgres ended with \($0)"] } ?? [] : log.errors
         throw BackupError(SecretSettings.hidden(in: parts.joined(separator: "; ")[...]))
     }

@@ -59,7 +59,8 @@ struct RestoredSettings {
             guard let name = line.name, Self.libraryLists.contains(name) else { return line }
             let missing = libraries.missing(in: line.value, of: name)
             if missing.isEmpty { return line }
-            notes.append("\(name) leaves out \(missing.joined(separator: ", ")): not installed here")
+            notes.append(
+                "\(name) leaves out \(missing.joined(separator: ", ")): not installed on this machine")
             let kept = Libraries.names(in: line.value).filter { !missing.contains($0) }
             return SettingLine(name, kept.map { "\"\($0)\"" }.joined(separator: ","))
         }
@@ -70,7 +71,10 @@ struct RestoredSettings {
             dropped.formUnion(refused)
             try rewrite { line, _ in line.name.map(refused.contains) == true ? line.commentedOut : line }
         }
-        return notes + dropped.sorted().map { "\($0) has its default: Postgres refuses its value here" }
+        return notes
+            + dropped.sorted().map {
+                "\($0) is reset to its default: Postgres refuses its value on this machine"
+            }
     }
 
     private func refusedNames() throws -> Set<String> {

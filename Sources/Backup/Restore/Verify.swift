@@ -91,7 +91,7 @@ public struct Verify: Sendable {
             broken = backup.flatMap { Self.brokenBackup(in: error, restoring: $0) }
         }
         if let lacksRoom { return VerifyNews(member: member, refusal: lacksRoom, isLasting: true) }
-        guard isWanted() else { return VerifyNews(member: member, refusal: "the test was called off") }
+        guard isWanted() else { return VerifyNews(member: member, refusal: "the restore test was cancelled") }
         var news = VerifyNews(member: member)
         news.result = BackupVerification(
             ended: WallClock.now().seconds, member: member, backup: backup, target: mark.lsn, failure: failure

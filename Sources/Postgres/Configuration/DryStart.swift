@@ -87,7 +87,7 @@ struct DryStart {
                 isSocketOpen = access("\(directory)/.s.PGSQL.\(port)", W_OK) == 0 || errno != EACCES
             }
             if let exit = run.failure {
-                let reason = Self.reason(in: run.serverLog) ?? "Postgres ended at its start: \(exit)"
+                let reason = Self.reason(in: run.serverLog) ?? "Postgres exited at startup: \(exit)"
                 // Another process was quicker to take the port of the handshake.
                 if reason.contains("could not create any TCP/IP sockets") {
                     throw PostgresError.refused("the trial server", reason)
@@ -96,7 +96,7 @@ struct DryStart {
             }
             if let refusal { return try TrialHandshake.reason(for: refusal, in: run.serverLog) }
             if !isSocketOpen {
-                return "unix_socket_permissions would keep \(OwnUser.name) from Postgres' socket"
+                return "unix_socket_permissions would deny \(OwnUser.name) access to Postgres' socket"
             }
             return try lackOfMemory(in: directory, settings)
         }

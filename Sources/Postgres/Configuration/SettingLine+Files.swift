@@ -23,7 +23,7 @@ extension SettingLine {
     ) throws -> [SettingLine] {
         try flattened(lines, of: path) { (include: SettingInclude) in
             if include.isTooDeep {
-                let limit = "files may include each other at most \(SettingInclude.mostDepth) deep"
+                let limit = "include files may be nested at most \(SettingInclude.mostDepth) levels deep"
                 throw PostgresError.refused(include.path, limit)
             }
             return try include.files().map { ($0, try read($0)) }

@@ -70,14 +70,16 @@ extension PostgresInstance {
             if let why = try start.failure() ?? refusal(toModulesOf: start)
                 ?? refusal(toSessionsOf: start, until: server.deadline)
             {
-                trial.refusal = "\(name): \(why). If the cluster sets that, run `matriarch config reset`"
+                trial.refusal =
+                    "\(name): \(why). If this is a cluster-wide setting, remove it with "
+                    + "`matriarch config reset`"
                 return trial
             }
             guard let client = try access.map({ try ClientRules($0) }) else { return trial }
             try client.check(on: version)
             trial.obstacle = try server.obstacle(toLoading: client)
         } catch let error as AccessError {
-            trial.refusal = "\(name) can't load \(error). Correct that with `matriarch access set`"
+            trial.refusal = "\(name) can't load \(error). Correct the rules with `matriarch access set`"
         } catch { trial.obstacle = "\(error)" }
         return trial
     }
@@ -106,7 +108,7 @@ extension PostgresInstance {
                 return Libraries.lack(of: value, in: name)
             }
             if !Libraries.defines(function, file) {
-                return "\(name): \(file) is no \(kind): it lacks \(function)"
+                return "\(name): \(file) is not a valid \(kind): it lacks the function \(function)"
             }
         }
         return nil
@@ -142,13 +144,15 @@ extension PostgresInstance {
         }
         if setting.name == "recovery_min_apply_delay" {
             return
-                "set cluster-wide, it would leave no standby able to take over: set it in "
+                "if it were set for the whole cluster, no standby could take over: set it in "
                 + "postgresql.conf on one standby"
         }
         if setting.name == "max_connections", let wanted = Int(setting.value),
             wanted <= ManagedSettings.reservedConnections
         {
-            return "\(ManagedSettings.reservedConnections) are kept for superusers: it must be more"
+            return
+                "\(ManagedSettings.reservedConnections) connections are kept for superusers, so the "
+                + "value must be higher than that"
         }
         return nil
     }
@@ -184,7 +188,7 @@ extension PostgresInstance {
             return nil
         } catch {
             return error.state == nil
-                ? nil : "sessions would end with it: \(Libraries.withRemedy(error.message))"
+                ? nil : "new sessions would fail with this setting: \(Libraries.withRemedy(error.message))"
         }
     }
 

@@ -88,7 +88,7 @@ extension Connection {
                 first = first ?? error
             }
         }
-        throw first ?? PostgresError.refused("connecting", "no database is named")
+        throw first ?? PostgresError.refused("connecting", "no database name was given")
     }
 }
 

@@ -118,7 +118,9 @@ struct SpareLogin {
             let isChanged = try put([], in: AccessRules.hbaFile(instance))
             if try put([], in: AccessRules.identFile(instance)) || isChanged { try postmaster.signal(SIGHUP) }
         } catch {
-            Log.warning("the lines for one login stay in pg_hba and pg_ident", [("error", "\(error)")])
+            Log.warning(
+                "the agent's temporary login rules can't be removed from pg_hba and pg_ident",
+                [("error", "\(error)")])
         }
     }
 

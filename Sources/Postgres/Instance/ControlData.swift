@@ -73,7 +73,7 @@ package struct ControlData: Hashable, Sendable {
         }
         func field(_ name: Substring) throws -> String {
             guard let value = fields[name] else {
-                throw PostgresError.refused("pg_controldata", "no line '\(name)'")
+                throw PostgresError.refused("pg_controldata", "its output has no line '\(name)'")
             }
             return value
         }

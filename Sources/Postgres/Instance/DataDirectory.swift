@@ -39,9 +39,10 @@ package enum DataDirectory {
         guard owner == OwnUser.uid else {
             throw PostgresError.refused(
                 directory,
-                "it belongs to \(OwnUser.name(of: owner)), Postgres would run as \(OwnUser.name): "
-                    + "if data_directory is right and no other server uses it: "
-                    + "chown -R \(OwnUser.name) \(directory.shellQuoted)")
+                "it belongs to \(OwnUser.name(of: owner)), but Postgres would run as \(OwnUser.name). "
+                    + "If data_directory is right and no other server uses it, run: chown -R "
+                    + "\(OwnUser.name) \(directory.shellQuoted)"
+            )
         }
         guard Files.exists(instance.data("PG_VERSION")) else {
             throw PostgresError.refused(
@@ -55,7 +56,8 @@ package enum DataDirectory {
             throw PostgresError.refused(
                 directory,
                 "it was made by Postgres \(version), but \(bin) has Postgres \(binaries): set "
-                    + "postgres_bin_directory to version \(version)'s; `matriarch upgrade` changes versions"
+                    + "postgres_bin_directory to the programs of version \(version); to change the "
+                    + "version, use `matriarch upgrade`"
             )
         }
     }
@@ -74,10 +76,12 @@ package enum DataDirectory {
         try check(instance)
         if Files.exists(instance.tornMarker) {
             throw PostgresError.refused(
-                instance.dataDirectory, "a rewind of it was interrupted: it must be cloned again")
+                instance.dataDirectory,
+                "a rewind of this directory was interrupted: the member must be cloned again")
         }
         if try UpgradeFiles(instance: instance).record()?.stage.step.barsOldData == true {
-            throw PostgresError.refused(instance.dataDirectory, "pg_upgrade has begun to work on it")
+            throw PostgresError.refused(
+                instance.dataDirectory, "pg_upgrade has begun to work on this directory")
         }
     }
 
@@ -91,7 +95,7 @@ package enum DataDirectory {
         if let last = lastBinary.withLock({ $0 }), last.stamp == stamp { return last.version }
         let text = try instance.run("postgres", ["--version"], timeout: .seconds(10))
         guard let match = text.firstMatch(of: #/\(PostgreSQL\) (\d+)/#) else {
-            throw PostgresError.refused("postgres --version", "it says '\(text)'")
+            throw PostgresError.refused("postgres --version", "unexpected output '\(text)'")
         }
         lastBinary.withLock { $0 = stamp.map { ($0, String(match.1)) } }
         return String(match.1)

@@ -125,10 +125,11 @@ package struct Postmaster {
                 return handle.waitUntilGone(until: .after(Self.timeout / 10)) ? true : nil
             }
             if hasEnded == true { continue }
-            Log.warning("the walreceiver does not end: killing it", [("pid", String(handle.pid))])
+            Log.warning("the walreceiver does not exit: killing it", [("pid", String(handle.pid))])
             try handle.signal(SIGKILL)
             guard handle.waitUntilGone(until: .after(Self.timeout)) else {
-                throw PostgresError.refused("ending the walreceiver", "process \(handle.pid) can't be killed")
+                throw PostgresError.refused(
+                    "stopping the walreceiver", "process \(handle.pid) can't be killed")
             }
         }
     }

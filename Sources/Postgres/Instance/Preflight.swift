@@ -34,7 +34,7 @@ extension PostgresInstance {
         let isNewer = major > supported.upperBound
         if supported.contains(major) || isNewer && allowsNewerVersion { return major }
         throw Failure(
-            "\(binDirectory) has Postgres \(major): \(supported.lowerBound) to "
+            "\(binDirectory) has Postgres \(major): only versions \(supported.lowerBound) to "
                 + "\(supported.upperBound) can be used"
                 + (isNewer ? ". To try this one anyway, set allow_newer_postgres = on" : ""))
     }
@@ -55,8 +55,9 @@ extension PostgresInstance {
             let least = PostgresVersion(major: major).firstMinorThatWaits, minor < least
         else { return nil }
         return Failure(
-            "synchronous_mode: PostgreSQL \(major).\(minor) can acknowledge writes that no "
-                + "standby has while it starts; \(major).\(least) or newer does not")
+            "synchronous_mode: PostgreSQL \(major).\(minor) can acknowledge writes during its startup "
+                + "that no standby has received; \(major).\(least) or newer does not"
+        )
     }
 
     /// Makes the checks that do not need to run as Postgres's user.
@@ -102,7 +103,7 @@ extension PostgresInstance {
             }
             throw Failure(
                 "data_directory = '\(dataDirectory)': \(parent): \(error.reason): "
-                    + "\(OwnUser.name) must be able to make directories there")
+                    + "\(OwnUser.name) must be able to create directories there")
         }
     }
 }

@@ -33,7 +33,8 @@ extension PostgresInstance {
     /// - Parameter names: the programs that must be there.
     package func find(
         _ programs: PostgresPrograms, needing names: [String] = ["postgres"],
-        remedy: String = "install it on this member, or name its programs with --bin-directory"
+        remedy: String =
+            "install it on this member, or give the directory of its programs with --bin-directory"
     ) throws -> String {
         let major = programs.major
         let beside = binDirectory.replacing(#/\d+/bin\/*$/#, with: "\(major)/bin")

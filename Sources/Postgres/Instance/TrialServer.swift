@@ -46,7 +46,8 @@ package struct TrialServer {
         else { throw SystemError(call: "mkdtemp", code: errno, detail: instance.runtimeDirectory) }
         defer {
             do { try remove(directory) } catch {
-                Log.warning("the directory of a trial server is left", [("error", "\(error)")])
+                Log.warning(
+                    "the directory of a temporary test server can't be removed", [("error", "\(error)")])
             }
         }
         for name in PostgresFiles.directories + ["pg_wal/archive_status"] {

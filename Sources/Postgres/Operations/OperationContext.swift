@@ -60,7 +60,8 @@ struct OperationContext {
 
     func requireStopped(_ doing: String) throws {
         if try guardEndpoint.state().postmaster != nil {
-            throw PostgresError.refused(doing, "Postgres runs in it: it must be stopped first")
+            throw PostgresError.refused(
+                doing, "Postgres is running in the data directory and must be stopped first")
         }
         try requireNoOtherPostmaster(doing)
         try instance.endArchiveWorkers()

@@ -126,7 +126,9 @@ public final class PostgresExecutor {
             LeftoverWAL(context: context).run(names)
         }
         do { try archive.thread.submit(work, then: {}) } catch {
-            Log.info("the unarchived WAL files are left to the primary", [("reason", error.description)])
+            Log.info(
+                "this member leaves its unarchived WAL files for the primary to archive",
+                [("reason", error.description)])
         }
     }
 
@@ -147,7 +149,7 @@ public final class PostgresExecutor {
             try background.thread.submit(work, then: {})
         } catch {
             // The next follow tries again.
-            Log.info("the old data directory stays for now", [("reason", error.description)])
+            Log.info("the old data directory is not removed yet", [("reason", error.description)])
         }
     }
 

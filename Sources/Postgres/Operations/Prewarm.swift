@@ -24,7 +24,8 @@ final class Prewarm: Sendable {
     init(_ target: Upstream, in context: OperationContext) {
         let list: [[String?]]
         do { list = try Self.list(by: try context.openSession(), until: deadline) } catch {
-            Log.notice("\(target.member) is not prewarmed: the buffers can't be listed: \(error)")
+            Log.notice(
+                "\(target.member) is not prewarmed: the pages in shared buffers can't be listed: \(error)")
             list = []
         }
         batches = Mutex(list.reversed())

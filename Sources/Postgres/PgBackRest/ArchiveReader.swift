@@ -67,7 +67,8 @@ struct ArchiveReader {
             try Files.syncFile(path)
             return nil
         } catch {
-            return (error as? BackupError)?.status == 1 ? "it lacks segment \(name)" : "\(error)"
+            return (error as? BackupError)?.status == 1
+                ? "the repository does not have WAL segment \(name)" : "\(error)"
         }
     }
 }

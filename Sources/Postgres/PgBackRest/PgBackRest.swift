@@ -118,7 +118,8 @@ public struct PgBackRest: Sendable {
         let lines = [heading] + options.map { "\($0.name)=\($0.value)" }
         if let broken = lines.first(where: { $0.utf8.contains { $0 < UInt8(ascii: " ") } }) {
             let option = String(decoding: broken.utf8.prefix { $0 != UInt8(ascii: "=") }, as: UTF8.self)
-            throw BackupError("pgBackRest can't take \(option): it has a line break or a control character")
+            throw BackupError(
+                "the pgBackRest option \(option) is invalid: it contains a line break or a control character")
         }
         return lines.joined(separator: "\n") + "\n"
     }

@@ -6,7 +6,7 @@ extension PgBackRest {
     package static let trialStanzaPrefix = "matriarch-trial-"
     package static let briefLimit = Duration.seconds(30)
     package static let adviceOnEmptiness =
-        "; the repository is empty: mount its disk, or begin it anew by giving its location to "
+        "; the repository is empty: mount its disk, or initialize it by giving its location to "
         + "`matriarch backup configure` again"
 
     /// The stanzas in the repository, one for each cluster. The own stanza may be empty; `write` comes first.
@@ -41,7 +41,8 @@ extension PgBackRest {
         guard let unknown = said.firstMatch(of: #/configuration file contains [^']*option '([^']*)'/#) else {
             return
         }
-        throw BackupError("this pgBackRest takes no option \(unknown.1) in a settings file")
+        throw BackupError(
+            "this version of pgBackRest does not accept the option \(unknown.1) in a settings file")
     }
 
     /// The first release of pgBackRest that knows each major version of PostgreSQL. Bundles came with 2.39.
@@ -97,22 +98,28 @@ extension BackupError {
             ("SignatureDoesNotMatch", "the S3 server rejects the secret key"),
             (
                 "failed with 403",
-                "the S3 keys are wrong, or give no right to list, read, write and delete there"
+                "the S3 keys are wrong, or lack permission to list, read, write and delete in the bucket"
             ),
             ("NoSuchBucket", "the bucket does not exist: create it first"),
             ("AuthorizationHeaderMalformed", "the bucket may be in another region: see --s3-region"),
             ("unable to verify certificate", "the S3 server's certificate is not trusted: see --s3-ca-file"),
             (
                 "unable to find hostname",
-                "the S3 server's certificate has no DNS name that fits --s3-endpoint"
+                "the S3 server's certificate has no DNS name that matches --s3-endpoint"
             ),
             ("unable to connect to '", unreachable),
             ("timeout connecting to", unreachable),
-            ("unable to get address", "the S3 server's name is unknown: see --s3-endpoint, --s3-uri-style"),
+            (
+                "unable to get address",
+                "the S3 server's host name can't be resolved: see --s3-endpoint, --s3-uri-style"
+            ),
             ("did not end in time", unreachable),
             ("No space left on device", "the disk is full"),
             ("Read-only file system", "the file system is read-only"),
-            ("Permission denied", "the agent's user must own the directory, with one uid on all members"),
+            (
+                "Permission denied",
+                "the agent's user must own the directory, and have the same uid on all members"
+            ),
         ]
         guard let cause = causes.first(where: { description.contains($0.0) }) else { return self }
         return BackupError("\(cause.1) (\(description))", status: status)

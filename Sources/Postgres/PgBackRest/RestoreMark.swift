@@ -29,7 +29,7 @@ public struct RestoreMark: Hashable, Codable, Sendable {
         let time = RestoreTime.now.microseconds
         let now = try row("select pg_current_wal_insert_lsn(), failed_count from pg_stat_archiver")
         guard now.count == 2, let lsn = LSN(now[0]) else {
-            throw BackupError("Postgres named no WAL position")
+            throw BackupError("Postgres reported no WAL position")
         }
         (self.lsn, self.time) = (lsn, time)
         _ = try row("select pg_current_xact_id()")

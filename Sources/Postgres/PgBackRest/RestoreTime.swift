@@ -111,7 +111,8 @@ public struct RestoreTime: Hashable, Comparable, Sendable, CustomStringConvertib
         }
         if fitting.count == 1 { return fitting[0] }
         guard named.isEmpty else {
-            throw BackupError("'\(text)': the time zone is not understood: write Z, UTC or one like +01:00")
+            throw BackupError(
+                "'\(text)': the time zone is not understood: write Z, UTC or an offset such as +01:00")
         }
         let what = fitting.isEmpty ? "skipped this time" : "showed this time twice"
         let offsets = near.map { Self.text(offset: $0) }.joined(separator: " or ")

@@ -56,13 +56,13 @@ package struct ClosedStandby {
         var output = ""
         let error = try instance.dumpWAL(arguments, until: .after(.seconds(20))) { output += $0 }
         guard output.isEmpty, error?.contains("could not find a valid record") == true else {
-            throw Self.unsure("after \(end) pg_waldump finds: \(output) \(error ?? "no end in time")")
+            throw Self.unsure("after \(end) pg_waldump finds: \(output) \(error ?? "(timed out)")")
         }
         return end
     }
 
     private static func unsure(_ why: String) -> PostgresError {
-        .refused("finding the end of the WAL", "there may be more to replay: \(why)")
+        .refused("finding the end of the WAL", "there may be more WAL to replay: \(why)")
     }
 }
 

@@ -24,12 +24,15 @@ struct DivergedWAL {
         let target = "\(directory)/\(Self.name(divergence))"
         if Files.exists(target) { return "the diverged WAL is in \(target) already" }
         if changesNoData(divergence, in: names) {
-            return "the WAL of \(member) past the change of timeline changed no data, and is not kept"
+            return
+                "the diverged WAL of \(member) changed no data, so nothing was lost with it and it is "
+                + "not saved"
         }
         let kept = Array(names.prefix(Int(Divergence.keptBytes / segmentBytes)))
         let bytes = UInt64(kept.count) * segmentBytes
         if try Files.freeBytes(at: Files.directory(of: instance.dataDirectory)) < bytes + Self.spareBytes {
-            return "there is no room to keep the \(bytes.byteSize) of diverged WAL: \(divergence)"
+            return
+                "there is not enough disk space to save the \(bytes.byteSize) of diverged WAL: \(divergence)"
         }
         try Files.makeDirectory(directory)
         let unfinished = target + ".unfinished"

@@ -57,7 +57,8 @@ package struct Gate {
         lines += Self.lines(ClientTLS(instance).parameters(for: upstream))
         if let line = lines.first(where: { $0.contains(where: \.isNewline) }) {
             let key = line.prefix { $0 != "=" }
-            throw PostgresError.refused("opening the gate", "the upstream's \(key) holds a line break")
+            throw PostgresError.refused(
+                "configuring replication", "the upstream's \(key) contains a line break")
         }
         try ClientTLS(instance).install(for: upstream)
         // From now on the WAL may grow.

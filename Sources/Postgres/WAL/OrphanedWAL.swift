@@ -30,9 +30,10 @@ struct OrphanedWAL {
         try Files.renameDurably(partial, to: kept)
         let owner =
             users.isEmpty
-            ? "a former data directory: let its pg_wal lead there before you start it, or delete both"
-            : "\(users.joined(separator: ", ")), whose pg_wal leads there"
-        return "\(kept) keeps the WAL of \(owner)"
+            ? "a former data directory: link its pg_wal there before you start Postgres on it, or "
+                + "delete both directories"
+            : "\(users.joined(separator: ", ")), whose pg_wal links there"
+        return "\(kept) now holds the WAL of \(owner)"
     }
 
     /// The data directories whose `pg_wal` leads to this WAL. What this user can't read is passed over.

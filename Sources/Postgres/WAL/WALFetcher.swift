@@ -62,7 +62,7 @@ struct WALFetcher {
             do {
                 let bytes = try read(name, from: source)
                 guard UInt64(bytes.count) == segmentBytes, begins(name, bytes) else {
-                    return (count, .refused(name, "it has other content"))
+                    return (count, .refused(name, "the fetched file is not the expected WAL segment"))
                 }
                 try Files.replaceDurably("\(wal.path)/\(name)", bytes)
             } catch let error as PostgresError { return (count, error) }
@@ -83,7 +83,7 @@ struct WALFetcher {
         let text = try session.query("select pg_current_wal_flush_lsn()", until: .after(timeout))
             .value
         guard let position = text.flatMap({ LSN($0) }) else {
-            throw PostgresError(.lost, "asking \(source.member) for its position", "no answer")
+            throw PostgresError(.lost, "asking \(source.member) for its WAL position", "no answer")
         }
         return position
     }

@@ -41,7 +41,7 @@ struct WALStorage {
         while !Files.exists(nearest), nearest != "/" { nearest = Files.directory(of: nearest) }
         guard Files.isDirectory(nearest) else {
             throw refusal(
-                "can't be used, \(nearest) is not a directory", "name a directory, or mount its disk")
+                "can't be used, \(nearest) is not a directory", "set it to a directory, or mount its disk")
         }
         guard access(nearest, R_OK | W_OK | X_OK) == 0 else {
             let user = OwnUser.name
@@ -50,7 +50,7 @@ struct WALStorage {
                 "mount its disk, then: install -d -o \(user) -m 700 \(path)")
         }
         if Files.exists(path + "/PG_VERSION") || Files.isSame(path, instance.dataDirectory) {
-            throw refusal("is a data directory", "name a directory of its own")
+            throw refusal("is a data directory", "choose a separate directory")
         }
         guard isMoveDue, !isAdopted(path) else { return }
         if Files.isMountPoint(link) {
@@ -61,8 +61,10 @@ struct WALStorage {
         let isDataGone = DataDirectory.isAbsent(instance) || Files.exists(instance.tornMarker)
         if try Self.holdsWAL(path), try !(isOurs && (isDataGone || Self.holdsWAL(link))) {
             throw refusal(
-                "holds WAL that \(link) does not lead to",
-                "name an empty directory; if it is the WAL of this data, make \(link) a link to it")
+                "already holds WAL, but \(link) is not a link to it",
+                "choose an empty directory; or, if that WAL belongs to this data directory, make "
+                    + "\(link) a link to it"
+            )
         }
     }
 
@@ -91,7 +93,7 @@ struct WALStorage {
         if isMoveDue {
             if isAdopted(path) {
                 throw PostgresError.refused(
-                    "\(path) holds the WAL of \(instance.adoptedDirectory)", "move both away")
+                    "\(path) holds the WAL of \(instance.adoptedDirectory)", "move both directories away")
             }
             message = try OrphanedWAL(in: path, of: instance).setAside()
             try PostgresFiles.remove("pg_wal", in: path)
@@ -116,7 +118,7 @@ struct WALStorage {
             kept = try claim()
             if isMoveDue { try copy(to: path, markedBy: staging) }
         } catch {
-            return isMoveDue ? "the WAL stays where it is: \(error)" : "\(error)"
+            return isMoveDue ? "the WAL is not moved to wal_directory: \(error)" : "\(error)"
         }
         let message = isMoveDue ? "the WAL is moved to \(path)" + (kept.map { "; " + $0 } ?? "") : nil
         try switchLink()
@@ -131,7 +133,7 @@ struct WALStorage {
         let free = try Files.freeBytes(at: path)
         guard free >= bytes else {
             throw PostgresError.refused(
-                "wal_directory = '\(path)' has \(free.byteSize) free", "it needs \(bytes.byteSize)")
+                "wal_directory = '\(path)' has \(free.byteSize) free", "the WAL needs \(bytes.byteSize)")
         }
         try Files.makeDirectories(staging, mode: 0o700)
         try PostgresFiles.copy("pg_wal", from: link, to: path)

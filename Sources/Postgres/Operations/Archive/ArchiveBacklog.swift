@@ -47,8 +47,10 @@ struct ArchiveBacklog {
                 ? names[0] : "\(names.count) WAL files from \(names[0]) to \(names[names.count - 1])"
         }
         var parts: [String] = []
-        if !missing.isEmpty { parts.append("no member has \(list(missing)), which the archive may lack") }
-        if !differing.isEmpty { parts.append("the archive has other bytes for \(list(differing))") }
+        if !missing.isEmpty {
+            parts.append("no member has \(list(missing)), which may be missing from the archive")
+        }
+        if !differing.isEmpty { parts.append("the archive has different content for \(list(differing))") }
         return parts.isEmpty ? nil : parts.joined(separator: "; ") + ": take a new base backup"
     }
 

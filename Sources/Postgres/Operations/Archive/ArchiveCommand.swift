@@ -49,7 +49,7 @@ struct ArchiveCommand {
         // A former primary may have been quicker.
         if let guardedPath, let found = try look(for: name, at: guardedPath, isPlaceholder) { return found }
         guard canLook else {
-            Log.info("archive_command refuses a file", [("file", name), ("error", said)])
+            Log.info("archive_command failed for a WAL file", [("file", name), ("error", said)])
             return .refused
         }
         return .failed("archive_command: \(cause(exit, said))")
@@ -62,7 +62,7 @@ struct ArchiveCommand {
         do {
             let (exit, said) = try run(text, name)
             return exit.isSuccess ? nil : cause(exit, said)
-        } catch is TimedOut { return "it does not end within \(limit)" }
+        } catch is TimedOut { return "the command did not finish within \(limit)" }
     }
 
     /// Everybody can read the status, and a program may repeat its arguments. So the words of the command
@@ -73,7 +73,7 @@ struct ArchiveCommand {
         let hidden = SecretSettings.placeholder
         let lines = words.reduce(PostgresInstance.errorLines(said)) { $0.replacing($1, with: hidden) }
             .replacing(#/:\/\/[^\/@\s]*@/#, with: "://\(hidden)@")
-        if lines.isEmpty { return "it ends with \(exit), and says nothing" }
+        if lines.isEmpty { return "the command ended with \(exit) and printed no error message" }
         return lines.prefix(500) + context.instance.keepLog(of: "archive_command", said)
     }
 
@@ -102,8 +102,9 @@ struct ArchiveCommand {
         case .status(0): return .archived
         case .status(11), .status(Self.otherBytes):
             if isPlaceholder { return .archived }
-            return exit == .status(11) ? .failed("the archive has only a part of it: remove that") : .differs
-        default: return .failed("looking for it in the archive ends with \(exit)")
+            return exit == .status(11)
+                ? .failed("the archive has an incomplete copy of this file: remove that copy") : .differs
+        default: return .failed("the check whether the archive already has this file ended with \(exit)")
         }
     }
 

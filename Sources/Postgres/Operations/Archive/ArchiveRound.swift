@@ -42,7 +42,7 @@ struct ArchiveRound {
         let (segments, seconds) = own.queue
         let allowed = timeout == 0 ? Self.longestWait : min(max(timeout, Self.shortestWait), Self.longestWait)
         guard seconds >= allowed else { return nil }
-        return "the archive is too slow: \(segments) segments wait, the oldest for \(seconds) s"
+        return "the archive is too slow: \(segments) WAL segments are waiting, the oldest for \(seconds) s"
     }
 }
 
@@ -77,7 +77,7 @@ struct ArchivingPrimary {
             let bytes = row[2].flatMap({ UInt64($0) }), let command = row[3], let library = row[4],
             let system = row[6].flatMap({ Int64($0) }),
             !library.isEmpty || !ArchiveCommand.doesNothing(command)
-        else { throw PostgresError.refused("archiving", "Postgres has no archive") }
+        else { throw PostgresError.refused("archiving", "WAL archiving is not configured in Postgres") }
         archiver = Archiver(context: context, session: session)
         subject = ArchiveMemory.Subject(timeline: timeline, command: command, library: library)
         let history = context.wal.history(timeline) ?? TimelineHistory(parsing: "")

@@ -35,7 +35,9 @@ struct LeftoverWAL {
                 }
             }
         } catch {
-            Log.info("the unarchived WAL files are left to the primary", [("reason", "\(error)")])
+            Log.info(
+                "this member leaves its unarchived WAL files for the primary to archive",
+                [("reason", "\(error)")])
         }
     }
 

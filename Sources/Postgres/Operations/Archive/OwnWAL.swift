@@ -36,7 +36,8 @@ struct OwnWAL {
             survey.failure = "\(means) fails on \(name)" + (cause.map { ": \($0)" } ?? "")
             if isInherited { survey.blocker = name }
         } else if head.since.elapsed >= timeout {
-            survey.failure = "\(head.name) has been waiting for \(timeout) or more: the archive hangs"
+            survey.failure =
+                "\(head.name) has been waiting to be archived for \(timeout) or more: archiving hangs"
         }
         // An archiver that has given up would sleep for a minute.
         if head.name == before?.name { try primary.archiver.wake() }

@@ -49,7 +49,8 @@ struct SiblingWAL {
             return size.value == nil ? nil : source
         } catch {
             Log.info(
-                "a member can't be asked for WAL", [("member", "\(source.member)"), ("error", "\(error)")])
+                "can't check whether another member has a WAL file",
+                [("member", "\(source.member)"), ("error", "\(error)")])
             return nil
         }
     }

@@ -19,8 +19,9 @@ struct BaseBackup {
         arguments += spaces.flatMap { ["-T", $0.mapping] } + (walStaging.map { ["--waldir", $0] } ?? [])
         if plan.isSourceDamaged {
             context.note(
-                "\(plan.source.member) has damaged pages, and no other source serves: "
-                    + "the clone copies them, and any old data is kept")
+                "\(plan.source.member) has damaged pages, and no other source can be used: the clone "
+                    + "copies the damaged pages, and any old data is kept"
+            )
             arguments.append("--no-verify-checksums")
         }
         do { try run(arguments) } catch {
@@ -29,7 +30,9 @@ struct BaseBackup {
             let bytes = try Files.listIfPresent(wal).reduce(0) { $0 + (Files.size(of: "\(wal)/\($1)") ?? 0) }
             context.verified.note(cloneWAL: bytes)
             context.note(
-                "the next clone reserves room for the \(bytes.byteSize) of WAL that came during this one")
+                "the next clone reserves disk space for the \(bytes.byteSize) of WAL that arrived "
+                    + "during this attempt"
+            )
             throw error
         }
     }
@@ -39,11 +42,14 @@ struct BaseBackup {
         if plan.isSourceDamaged {
             throw PostgresError.refused(
                 doing,
-                "it has damaged pages, so the old data is not removed to make room: "
+                "the source has damaged pages, so the old data is not removed to make room: "
                     + "repair the source, or enlarge the disk")
         }
         guard context.instance.version.has(.backupTargets) else { return }
-        context.note("\(plan.source.member) checks its pages, because the old data must go before the clone")
+        context.note(
+            "\(plan.source.member) is verifying its page checksums first, because this member's old "
+                + "data must be removed before the clone"
+        )
         // Without WAL the source would wait for its archive, which may be what has filled the disks.
         try run(["--target=blackhole", "-X", "fetch", "--no-manifest"], needsWAL: false)
     }
@@ -70,7 +76,7 @@ struct BaseBackup {
             let names = files.joined(separator: ", ")
             throw Damage(
                 files: files,
-                description: "\(doing): it has damaged pages that fail their checksum (\(names))")
+                description: "\(doing): the source has damaged pages that fail their checksum (\(names))")
         }
     }
 }

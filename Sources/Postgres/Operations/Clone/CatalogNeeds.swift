@@ -30,8 +30,8 @@ struct CatalogNeeds {
             guard let theirs = group[0].version, let here, here != theirs else { continue }
             let text =
                 "collation version \(theirs) of \(locale == nil ? "glibc" : "ICU") (database "
-                + "\(Self.some(group.map(\.name)))); it has \(here). Indexes on text may miss rows here: "
-                + "reindex if this member becomes primary"
+                + "\(Self.some(group.map(\.name)))); this machine has \(here). Indexes on text may miss "
+                + "rows here: reindex if this member becomes primary"
             lacks.append(Lack(text: text, isVital: false))
         }
         return lacks + (try extensions())
@@ -71,7 +71,8 @@ struct CatalogNeeds {
             !here.contains($0 + ".control")
         }
         guard !missing.isEmpty else { return [] }
-        let text = "the extensions \(Self.some(missing)) (matriarch doctor says if a database uses them)"
+        let text =
+            "the extensions \(Self.some(missing)) (matriarch doctor shows whether a database uses them)"
         return [Lack(text: text, isVital: false)]
     }
 

@@ -161,7 +161,7 @@ struct Clone {
         let (exit, _, error) = try ChildProcess.run(
             "/bin/chmod", ["-R", "g+rX"] + paths, until: .after(.seconds(3600)))
         guard exit.isSuccess else {
-            throw PostgresError.refused("giving the group access", "\(exit): \(error)")
+            throw PostgresError.refused("setting the group permissions of the clone", "\(exit): \(error)")
         }
     }
 
@@ -196,9 +196,9 @@ struct Clone {
             guard let held = try Tablespace.contents(space.path, version: version).first else { continue }
             throw PostgresError.refused(
                 doing,
-                "its tablespace \(space.path) holds \(held) here, which no data directory of "
-                    + "this node links to: "
-                    + "move that away if no other server uses it")
+                "the tablespace directory \(space.path) on this machine already holds \(held), which no "
+                    + "data directory of this node links to: move it away if no other server uses it"
+            )
         }
     }
 
@@ -253,7 +253,9 @@ struct Clone {
         guard theirs == ours else {
             throw PostgresError.refused(
                 doing,
-                "the source runs Postgres \(theirs), the binaries in \(instance.binDirectory) are \(ours)")
+                "the source runs Postgres \(theirs), the binaries in \(instance.binDirectory) are "
+                    + "version \(ours)"
+            )
         }
     }
 
@@ -294,14 +296,18 @@ struct Clone {
                 let freed = withoutData ? DiskContents(of: instance, onDiskOf: path).dataBytes : 0
                 if free + freed >= bytes { continue }
                 return .refused(
-                    doing, "the clone needs \(bytes.byteSize) in \(path), where \(free.byteSize) are free")
+                    doing,
+                    "the clone needs \(bytes.byteSize) in \(path), where only \(free.byteSize) are free")
             }
             return nil
         }
         if try shortage() == nil { return try restorer?.reuseTables(moving: false) ?? () }
         guard total >= needed else {
             throw PostgresError.refused(
-                doing, "the clone needs \(needed.byteSize) in \(parent), whose disk has \(total.byteSize)")
+                doing,
+                "the clone needs \(needed.byteSize) in \(parent), but the whole disk has only "
+                    + "\(total.byteSize)"
+            )
         }
         let previous = PreviousData(instance: instance)
         let isWhole = !DataDirectory.isAbsent(instance) && !Files.exists(instance.tornMarker)

@@ -28,7 +28,9 @@ struct CloneNeeds {
             let lacks = try lacks()
             let vital = lacks.filter { $0.isVital && isFirstClone }
             if vital.isEmpty {
-                if told != nil { context.tell(.progress("nothing is missing any more")) }
+                if told != nil {
+                    context.tell(.progress("this machine now has everything that the clone needs"))
+                }
                 let text = lacks.isEmpty ? nil : "the clone goes ahead, but this machine lacks \(list(lacks))"
                 context.note(text, ifNewAbout: "clone")
                 return
@@ -58,7 +60,7 @@ struct CloneNeeds {
             let catalog = CatalogNeeds(instance: context.instance, source: session)
             return (isFirstClone ? try settings.lacks() : []) + (try catalog.lacks())
         } catch let error as PostgresError where error.state != nil {
-            context.note("what this machine lacks for the clone is not known: \(error)")
+            context.note("can't check whether this machine has everything that the clone needs: \(error)")
             return []
         }
     }

@@ -33,9 +33,10 @@ struct OwnFiles {
                 return names.contains { $0.hasSuffix(".conf") } && !Files.isMountPoint(instance.data(name))
             }
         }
-        let kept = aside.isEmpty ? "" : ". What was here is kept as \(aside.joined(separator: ", "))"
+        let kept = aside.isEmpty ? "" : ". The previous files are kept as \(aside.joined(separator: ", "))"
         return [
-            "the clone has the source's configuration, since the one here can't be used: \(reason)\(kept)"
+            "the clone uses the source's configuration files, because this member's own configuration "
+                + "can't be used: \(reason)\(kept)"
         ]
     }
 

@@ -38,7 +38,7 @@ struct RepositoryClone {
         } catch {
             try Files.removeTree(directory)
             try context.cancellation.check(Self.reusing)
-            context.note("the old data can't be reused, so all is restored: \(error)")
+            context.note("the old data can't be reused, so all files are restored from the backup: \(error)")
         }
     }
 
@@ -109,7 +109,7 @@ struct RepositoryClone {
         let words = [PgBackRest.shortTimeoutOption, "--output=json", "--set=\(backup.label)", "info"]
         let json = try tool.run(words, within: .seconds(120), isWanted: { !context.cancellation.isCancelled })
         guard let known = try StanzaInfo.all(parsing: json).first?.backup.first else {
-            throw BackupError("backup \(backup.label) can't be found there")
+            throw BackupError("backup \(backup.label) can't be found in the backup repository")
         }
         return known
     }
@@ -137,7 +137,7 @@ struct RepositoryClone {
         let size = try ControlData.read(instance, directory: directory).segmentBytes
         guard let first = WALNames.segment(archive?.start ?? "", segmentBytes: size),
             let last = WALNames.segment(archive?.stop ?? "", segmentBytes: size), first.number <= last.number
-        else { throw BackupError("backup \(backup.label) names no WAL") }
+        else { throw BackupError("backup \(backup.label) does not list the WAL segments that it needs") }
         return (first.number...last.number).map {
             WALNames.segment(LSN($0 * size), timeline: first.timeline, segmentBytes: size)
         }

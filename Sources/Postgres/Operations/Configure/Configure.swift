@@ -13,7 +13,7 @@ struct Configure {
         guard inRecovery != configuration.isPrimary else {
             throw PostgresError.refused(
                 "configuring Postgres",
-                "it is a \(inRecovery ? "standby" : "primary"), but the cluster has assigned "
+                "Postgres runs as a \(inRecovery ? "standby" : "primary"), but the cluster has assigned "
                     + "it the other role"
             )
         }
@@ -35,7 +35,7 @@ struct Configure {
             try Roles(context: context).reconcileRoles(session, configuration)
             tryToReconcileSlots(session, configuration.slots, in: context)
             try SlotCopies(context: context).releaseSlotCopies(session)
-            attempt(orWarn: "the functions for applications are missing") {
+            attempt(orWarn: "the SQL functions for applications (schema matriarch) can't be created") {
                 try ApplicationFunctions(context: context).reconcileFunctions(session)
             }
             do { try ReadOnlyMode(context: context, session: session).reconcile(configuration) } catch {
@@ -71,7 +71,7 @@ struct Configure {
     /// Clients do not wait for slots. Each round of `MaintainSlots` creates the missing ones.
     private func tryToReconcileSlots(_ session: Connection, _ wanted: [String], in context: OperationContext)
     {
-        attempt(orWarn: "a member may lack its replication slot") {
+        attempt(orWarn: "the replication slot of a member may be missing") {
             try PhysicalSlots(context: context).reconcileSlots(session, wanted)
         }
     }

@@ -25,7 +25,9 @@ struct Roles {
                 credentials.adminRole, attributes(of: credentials, session), superuser: true, session)
         {
             context.note(
-                "the role \(credentials.adminRole) was changed by hand: it may log in as superuser again")
+                "the role \(credentials.adminRole) was changed by hand: the role is repaired and may "
+                    + "log in as superuser again"
+            )
             session = try context.openSession()
         }
         guard try session.isBorrowed || AgentDatabase.isLimited(session, until: context.deadline) else {
@@ -33,7 +35,9 @@ struct Roles {
         }
         try session.resumeLogging(until: context.deadline)
         do { return try AgentDatabase(instance: instance).leave(session) } catch {
-            Log.warning("the agent stays in the database \(session.database)", [("error", "\(error)")])
+            Log.warning(
+                "the agent can't switch to another database and keeps using \(session.database)",
+                [("error", "\(error)")])
             return session
         }
     }

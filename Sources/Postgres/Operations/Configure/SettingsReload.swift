@@ -74,7 +74,8 @@ struct SettingsReload {
 
     func noteRemoved(_ keys: [String]) {
         context.note(
-            "removed from postgresql.auto.conf, which matriarchd manages: \(keys.joined(separator: ", "))"
+            "removed settings that matriarchd manages from postgresql.auto.conf: "
+                + "\(keys.joined(separator: ", "))"
         )
     }
 }

@@ -287,18 +287,21 @@ struct SyncCommit {
             // may still use it.
             _ = try context.settings.write(configuration, .rising)
             try SettingsReload(context: context).resetAutomatic(["synchronous_commit"], session)
-            context.note("removed \(describe(automatic)): commits would not wait for standbys")
+            context.note(
+                "removed \(describe(automatic)): with that setting, commits would not wait for standbys")
         }
         let own = rows.first { $0[3] != "t" }
         let isUnsafe = own?[2] == "t"
         if context.verified.isNews("level", own.flatMap { isUnsafe ? describe($0) : nil }), let own {
-            context.note("\(describe(own)) is overruled: commits would not wait for standbys")
+            context.note(
+                "\(describe(own)) is overridden: with that setting, commits would not wait for standbys")
         }
         let weak = try session.query(SynchronousSettings.weakRoles, until: context.deadline).value ?? "0"
         if context.verified.isNews("roles", weak == "0" ? nil : weak) {
             context.note(
-                "\(weak) roles or databases are set to a synchronous_commit below on: what they commit may "
-                    + "be lost with the primary")
+                "\(weak) roles or databases have a synchronous_commit weaker than 'on': their commits "
+                    + "may be lost if the primary fails"
+            )
         }
         return !isUnsafe && own?[0]?.lowercased() == "remote_apply" ? .remoteApply : .on
     }
@@ -330,15 +333,16 @@ struct SyncCommit {
         }
         if !old.isEmpty {
             context.note(
-                "ended \(old.count) statements that began before synchronous_commit was on: what they write "
-                    + "could be lost")
+                "terminated \(old.count) statements that began before synchronous_commit was on, "
+                    + "because their writes could be lost in a failover"
+            )
             for statement in old {
                 _ = try session.query(SynchronousSettings.endStatement, statement, until: context.deadline)
             }
             old.formIntersection(try statements())
         }
         if let left = old.first {
-            throw PostgresError.refused(Self.doing, "process \(left[0] ?? "?") can't be ended")
+            throw PostgresError.refused(Self.doing, "process \(left[0] ?? "?") can't be terminated")
         }
         // Their commits may not be flushed yet. This record follows them and waits for the flush.
         try flushRecord(session)

@@ -37,7 +37,7 @@ public struct DiskRoom: Sendable {
     public func lack(of bytes: UInt64, for work: String) throws -> String? {
         let (needed, left) = (bytes + reserve, try bytesLeft())
         guard left < needed else { return nil }
-        return "\(work) needs \(needed.byteSize) in \(path), where \(left.byteSize) are free"
+        return "\(work) needs \(needed.byteSize) in \(path), where only \(left.byteSize) are free"
             + belowLimit
     }
 

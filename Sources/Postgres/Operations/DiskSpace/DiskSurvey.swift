@@ -24,7 +24,7 @@ struct DiskSurvey {
             let growth = grown == 0 ? "" : ", growing by \(Int64(rate).byteSize) a minute"
             return "\(kind.rawValue) \(size.byteSize)\(growth)" + (try detail(kind).map { " (\($0))" } ?? "")
         }
-        return "It holds " + parts.joined(separator: "; ")
+        return "The disk holds " + parts.joined(separator: "; ")
     }
 
     private func detail(_ kind: DiskContents.Kind) throws -> String? {
@@ -53,8 +53,8 @@ struct DiskSurvey {
             from pg_filenode_relation($1::oid, $2::oid) found
             """, [first.key.tablespace, first.key.file], until: context.deadline
         ).value
-        let rank = first.grown > 0 ? "fastest" : "largest"
-        return "\(rank): \(name ?? "a new one") in database \(database), \(first.size.byteSize)"
+        let rank = first.grown > 0 ? "fastest growing" : "largest"
+        return "\(rank): \(name ?? "a new relation") in database \(database), \(first.size.byteSize)"
     }
 
     /// What keeps the most WAL from being removed, where that is more than two segments.

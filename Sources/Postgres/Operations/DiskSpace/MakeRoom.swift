@@ -16,7 +16,9 @@ struct MakeRoom {
         guard let source = plan.source else { return false }
         // A stopped standby reports no delay, and its data may be the operator's way back.
         let isDelayed = try StartSettings(context: context).settingAtStart("recovery_min_apply_delay") != "0"
-        let advice = "a standby with recovery_min_apply_delay is not cloned to make room: enlarge its disk"
+        let advice =
+            "this standby is not cloned again to free disk space, because it has "
+            + "recovery_min_apply_delay: enlarge its disk"
         context.note(isDelayed ? advice : nil, ifNewAbout: "delayed clone")
         if isDelayed { return false }
         let instance = context.instance

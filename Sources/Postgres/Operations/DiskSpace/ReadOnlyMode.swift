@@ -63,6 +63,6 @@ package struct ReadOnlyMode {
         }
         if haveFinished { return }
         let ended = try count("pg_terminate_backend(pid)")
-        context.note("ended \(ended) sessions that went on writing to a disk that is nearly full")
+        context.note("terminated \(ended) sessions that kept writing to a disk that is nearly full")
     }
 }

@@ -162,7 +162,8 @@ struct Rewind {
                 try fetcher.fetch([name])
             }
         }
-        throw Impossible("\(doing): more than \(WALFetcher.limit) segments of WAL are gone")
+        throw Impossible(
+            "\(doing): more than \(WALFetcher.limit) WAL segments that the rewind needs were removed")
     }
 
     /// The document decides where the timelines diverged. If pg_rewind disagrees, it is not run on the data.
@@ -189,7 +190,7 @@ struct Rewind {
                 where error.isOutage
             {
                 try context.cancellation.check(doing)
-                context.tell(.progress("\(plan.source.member) is asked again for WAL: \(error)"))
+                context.tell(.progress("retrying to fetch WAL from \(plan.source.member): \(error)"))
                 Deadline.pause(.seconds(1))
             }
         }

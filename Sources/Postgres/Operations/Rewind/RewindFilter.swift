@@ -101,7 +101,9 @@ final class RewindFilter: @unchecked Sendable {
         case "E": try run(bound.statement, bound.values, isBinary: bound.isBinary)
         case "S": try ready()
         case "X": return false
-        default: throw PostgresError.refused("relaying pg_rewind", "its message of type \(kind) is unknown")
+        default:
+            throw PostgresError.refused(
+                "relaying pg_rewind", "pg_rewind sent a message of the unknown type \(kind)")
         }
         return true
     }
@@ -182,7 +184,8 @@ final class RewindFilter: @unchecked Sendable {
         var head = Fields(try read(4))
         let length = head.number(4)
         guard (4...Self.mostMessageBytes).contains(length) else {
-            throw PostgresError.refused("relaying pg_rewind", "it sends a message of \(length) bytes")
+            throw PostgresError.refused(
+                "relaying pg_rewind", "pg_rewind sent a message with an invalid length of \(length) bytes")
         }
         return try read(length - 4)
     }
@@ -216,7 +219,7 @@ final class RewindFilter: @unchecked Sendable {
             } else if moved < 0, errno == EAGAIN || errno == EINTR {
                 try wait(for: event, on: client)
             } else {
-                throw PostgresError(.lost, "relaying pg_rewind", "it has closed the connection")
+                throw PostgresError(.lost, "relaying pg_rewind", "pg_rewind has closed the connection")
             }
         }
     }

@@ -30,7 +30,8 @@ struct WALPrefetch: Sendable {
     }
 
     private static func log(_ error: any Error) {
-        Log.info("WAL is fetched after the rewind", [("error", "\(error)")])
+        Log.info(
+            "WAL can't be fetched during the rewind, so it is fetched afterwards", [("error", "\(error)")])
     }
 
     private func run(until stop: Cancellation) throws {

@@ -48,7 +48,7 @@ struct FetchSlots {
         for _ in 0..<Self.readAttempts {
             let slot = try SlotState(try file(path, session, limit: 4096) ?? [], from: path)
             guard slot.isLogical, slot.name == name else {
-                throw PostgresError.refused("reading \(path)", "it belongs to another slot")
+                throw PostgresError.refused("reading \(path)", "the file belongs to another slot")
             }
             let snapshot = try file(
                 "pg_logical/snapshots/\(SlotFiles.snapshotName(slot.restart))", session,
@@ -67,7 +67,9 @@ struct FetchSlots {
             "select pg_read_binary_file($1, 0, $2, true)", [path, String(limit)],
             until: .after(Self.sourceTimeout))
         guard let bytes else { return nil }
-        guard bytes.count < limit else { throw PostgresError.refused("reading \(path)", "it is too long") }
+        guard bytes.count < limit else {
+            throw PostgresError.refused("reading \(path)", "the file is too large")
+        }
         return bytes
     }
 }

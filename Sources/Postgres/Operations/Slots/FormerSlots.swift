@@ -63,8 +63,9 @@ package struct FormerSlots {
                 || total.map { members.count + active.intersection(marked).count >= $0 } == true
             guard hasJoined || (total != nil && lost.contains(slot)) else { continue }
             _ = try session.query("select pg_drop_replication_slot($1)", [slot], until: context.deadline)
-            let why = hasJoined ? "its standby is a member now" : "the WAL that it kept is gone"
-            context.note("the former manager's replication slot \(slot) is dropped: \(why)")
+            let why =
+                hasJoined ? "its standby is a member now" : "the WAL that the slot retained has been removed"
+            context.note("the previous HA manager's replication slot \(slot) is dropped: \(why)")
         }
     }
 

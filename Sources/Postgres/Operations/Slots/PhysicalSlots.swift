@@ -60,7 +60,10 @@ struct PhysicalSlots {
             .map(StandbySource.slotSuffix)
         for name in unused where suffixes.contains(where: name.hasSuffix) {
             _ = try session.query("select pg_drop_replication_slot($1)", [name], until: context.deadline)
-            context.note("the replication slot \(name) is dropped: its cluster is the source now")
+            context.note(
+                "the replication slot \(name) is dropped: the cluster that used it is now the source of "
+                    + "this cluster"
+            )
         }
     }
 

@@ -33,7 +33,10 @@ package struct SlotState {
         name = String(decoding: nameField.prefix { $0 != 0 }, as: UTF8.self)
         guard bytes.count >= Field.failover.upperBound, self[0..<4] == Self.magic,
             self[12..<16] == UInt64(bytes.count - Self.headerBytes), self[Field.checksum] == checksum
-        else { throw PostgresError.refused("reading \(path)", "it is not the state of a slot, or damaged") }
+        else {
+            throw PostgresError.refused(
+                "reading \(path)", "the file is damaged, or is not the state file of a replication slot")
+        }
     }
 
     /// A logical slot is bound to a database, and a physical slot is not.

@@ -26,10 +26,14 @@ struct SlotLoading {
             let doing = "copying the slot"
             guard segments.contains(slot.restart.bytes / segmentBytes) else {
                 throw PostgresError.refused(
-                    doing, "its consumer is so far behind that WAL from \(slot.restart) on is gone here")
+                    doing,
+                    "its consumer is so far behind that this member no longer has the WAL from "
+                        + "\(slot.restart)"
+                )
             }
             guard room > 0 else {
-                throw PostgresError.refused(doing, "max_replication_slots is used up here: raise it")
+                throw PostgresError.refused(
+                    doing, "all replication slots on this member are in use: raise max_replication_slots")
             }
             room -= 1
         }

@@ -46,7 +46,9 @@ struct SlotPositions {
                 try session.checkpoint(until: .after(Self.stopTimeout))
             }
         } catch {
-            Log.warning("consumers of logical slots may get their last rows again", [("error", "\(error)")])
+            Log.warning(
+                "consumers of logical slots may receive their last changes a second time",
+                [("error", "\(error)")])
         }
         return report
     }

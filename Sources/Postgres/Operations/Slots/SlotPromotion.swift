@@ -35,7 +35,9 @@ struct SlotPromotion {
             try prepareCatchUp(after: list, session)
         } catch {
             context.note(
-                "consumers of logical slots may get rows again, or find a slot that was dropped: \(error)")
+                "consumers of logical slots may receive changes a second time, or find a slot that was "
+                    + "dropped: \(error)"
+            )
         }
     }
 

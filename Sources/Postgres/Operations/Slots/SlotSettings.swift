@@ -37,9 +37,9 @@ struct SlotSettings {
             }
             if let (requested, value) = change, standbys != nil {
                 context.note(
-                    "\(Self.standbySlots) is set to '\(requested)'; in force on this primary is '\(value)'")
+                    "\(Self.standbySlots) is set to '\(requested)', but this primary uses '\(value)'")
             }
-        } catch { failure = "the settings of replication slots cannot be adapted: \(error)" }
+        } catch { failure = "the settings for replication slots cannot be updated: \(error)" }
         context.note(failure, ifNewAbout: "slot settings")
     }
 

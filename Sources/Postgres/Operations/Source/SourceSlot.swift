@@ -63,7 +63,9 @@ struct SourceSlot {
             let session = try SurveySource.ask(host.upstream, from: instance).session
             _ = try session.command("DROP_REPLICATION_SLOT \(name)", until: deadline)
             _ = try make(on: session)
-            Log.notice("the invalid slot at the source is made anew", [("host", "\(host.server.host)")])
+            Log.notice(
+                "the invalidated replication slot on the source is created again",
+                [("host", "\(host.server.host)")])
         }
     }
 
@@ -91,13 +93,15 @@ struct SourceSlot {
             if isThere {
                 _ = try host.session.command("DROP_REPLICATION_SLOT \(name)", until: deadline)
                 Log.notice(
-                    "the slot on a former primary of the source is dropped", [("host", "\(host.server.host)")]
+                    "the replication slot on a former primary of the source is dropped",
+                    [("host", "\(host.server.host)")]
                 )
             }
         } catch {
             guard error.state?.code == Self.isMissing else {
                 return Log.warning(
-                    "the slot on a standby of the source can't be dropped", [("error", "\(error)")])
+                    "the replication slot on a standby of the source can't be dropped",
+                    [("error", "\(error)")])
             }
         }
         view.hostsWithoutSlot.append(host.server.host)

@@ -45,7 +45,7 @@ struct SurveySource {
         guard String(session.version.major) == ours else {
             view.failure =
                 "it runs PostgreSQL \(session.version.major), and the programs in \(instance.binDirectory) "
-                + "are \(ours)"
+                + "are version \(ours)"
             return view
         }
         if plan.systemIdentifier == nil { compareLibraries(with: upstream, &view) }
@@ -162,7 +162,7 @@ struct SurveySource {
         guard row.count >= 3, let system = UInt64(row[0]), let timeline = Timeline(row[1]),
             let lsn = LSN(row[2])
         else {
-            throw .refused("asking \(upstream.address)", "it names no WAL position")
+            throw .refused("asking \(upstream.address)", "the server reported no WAL position")
         }
         let server = SourceView.Server(
             host: .init(address: upstream.address, port: upstream.port), systemIdentifier: system,
@@ -237,7 +237,8 @@ struct SurveySource {
         let rows = try session.query(question, until: .after(timeout)).cells
         guard let other = rows.first(where: { $0[1].map { $0 != ours } == true }) else { return nil }
         return
-            "its database \(other[0] ?? "") sorts text by the C library \(other[1] ?? ""), and this machine "
-            + "has \(ours), so indexes would be wrong here: use the source's operating system"
+            "its database \(other[0] ?? "") sorts text with version \(other[1] ?? "") of the C library, "
+            + "but this machine has \(ours), so indexes would be wrong here: use the same operating "
+            + "system as the source"
     }
 }

@@ -26,7 +26,9 @@ struct FetchWAL {
             cancellation: context.cancellation)
         // The segment in which the local WAL ends may bring nothing new.
         let names = try names(size: control.segmentBytes)
-        guard !names.isEmpty else { throw PostgresError.refused(doing, "the next segment is not complete") }
+        guard !names.isEmpty else {
+            throw PostgresError.refused(doing, "the next WAL segment is not complete yet")
+        }
         do { try fetcher.fetch(names, atLeast: 2) } catch let lack as Impossible {
             throw PostgresError.refused(doing, lack.description)
         }
@@ -45,7 +47,8 @@ struct FetchWAL {
         }
         guard goesOn else {
             throw PostgresError.refused(
-                doing, "Postgres does not replay what the repository has after \(plan.end)")
+                doing, "Postgres does not replay the WAL fetched from the backup repository after \(plan.end)"
+            )
         }
     }
 
@@ -70,7 +73,7 @@ struct FetchWAL {
             let name = WALNames.history(timeline)
             let bytes = try LinkedSettings.bytes(of: "pg_wal/\(name)", at: session)
             if bytes == nil, timeline == plan.source.timeline {
-                throw PostgresError.refused(doing, "\(plan.source.member) lacks \(name)")
+                throw PostgresError.refused(doing, "\(plan.source.member) does not have the WAL file \(name)")
             }
             try Files.replaceDurably(
                 "\(context.wal.path)/\(name)", bytes ?? Array(WALDirectory.placeholder.utf8))

@@ -64,7 +64,8 @@ struct Follow {
         try context.gate.open(to: upstream, isSparse: isSparse)
         guard streams() else {
             throw PostgresError(
-                .timedOut, "streaming from \(upstream.member)", "it still expects a former password")
+                .timedOut, "streaming from \(upstream.member)",
+                "the upstream server still expects an earlier replication password")
         }
     }
 
@@ -125,8 +126,8 @@ struct Follow {
         }
         if goesOn(after: end, in: context) { return }
         context.note(
-            "the WAL ends with a partial record at \(end), whose rest was lost with the "
-                + "primary: it is cut off"
+            "removing the partial record at the end of the WAL (\(end)): the rest of the record was "
+                + "lost with the primary"
         )
         try Shutdown(context: context).stop(Shutdown.restartTimeout)
         try begun.cut()

@@ -14,7 +14,9 @@ struct Promote {
     func run(in context: OperationContext) throws -> PostgresOutcome.Result {
         let doing = "promoting to timeline \(plan.timeline)"
         let state = try context.guardEndpoint.state()
-        guard state.epoch != nil else { throw PostgresError.refused(doing, "the guard is not armed") }
+        guard state.epoch != nil else {
+            throw PostgresError.refused(doing, "the guard is not armed, so this member may not run a primary")
+        }
         // A promotion can stall for one of Postgres' pauses between its attempts to get WAL.
         if try context.gate.retryQuickly() { try Postmaster.find(context.instance)?.signal(SIGHUP) }
         let report = OperationContext.report(by: context.statusQuery)
@@ -28,7 +30,11 @@ struct Promote {
             return try promoted(session, in: context)
         }
         guard report.state == .standby, let end = report.settled else {
-            throw PostgresError.refused(doing, "Postgres is not a frozen standby (\(report.state.rawValue))")
+            throw PostgresError.refused(
+                doing,
+                "Postgres is not a frozen standby, that is, one that receives no more WAL (state: "
+                    + "\(report.state.rawValue))"
+            )
         }
         try context.wal.reserve(plan.timeline, from: end.timeline)
         try checkPlaceholder(session, doing)
@@ -36,7 +42,10 @@ struct Promote {
         SlotPromotion(context: context).settleSlotCopies(session, plan.slots)
         try ClosedStandby(instance: context.instance).forget()
         do { try RecycledSegments(wal: context.wal).discard(after: end) } catch {
-            Log.warning("Postgres must remove its recycled WAL segments itself", [("error", "\(error)")])
+            Log.warning(
+                "the recycled WAL segments can't be removed before the promotion, so Postgres must "
+                    + "remove them",
+                [("error", "\(error)")])
         }
         _ = try session.query("select pg_promote(false)", until: .after(.seconds(5)))
         try awaitPromotion(session, from: end.lsn, doing, in: context)
@@ -53,7 +62,10 @@ struct Promote {
         try context.wal.reserve(plan.timeline, from: end.timeline)
         guard try Files.readText(context.settings.file).contains(ManagedSettings.placeholderName) else {
             throw PostgresError.refused(
-                doing, "synchronous_standby_names is not the placeholder of a standby")
+                doing,
+                "synchronous_standby_names does not have the placeholder value that the agent sets on "
+                    + "standbys"
+            )
         }
         let postmaster = try RunningStandby(context: context).standbyPostmaster(doing)
         try ClosedStandby(instance: instance).forget()
@@ -80,7 +92,10 @@ struct Promote {
         guard syncStandbys == ManagedSettings.placeholderSyncStandbys else {
             throw PostgresError.refused(
                 doing,
-                "synchronous_standby_names is '\(syncStandbys ?? "")', not the placeholder of a standby")
+                "synchronous_standby_names is '\(syncStandbys ?? "")', not the placeholder value that "
+                    + "the agent "
+                    + "sets on standbys"
+            )
         }
     }
 
@@ -123,7 +138,8 @@ struct Promote {
             throw PostgresError.refused("promoting", "the new timeline can't be read")
         }
         guard let start = context.wal.history(timeline)?.start else {
-            throw PostgresError.refused("promoting", "there is no \(WALNames.history(timeline))")
+            throw PostgresError.refused(
+                "promoting", "the timeline history file \(WALNames.history(timeline)) is missing")
         }
         return .promoted(timeline: timeline, switchLSN: start)
     }

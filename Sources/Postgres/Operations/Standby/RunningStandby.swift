@@ -16,7 +16,7 @@ struct RunningStandby {
     /// Returns the postmaster of the running standby, as the guard reports it.
     func standbyPostmaster(_ doing: String) throws -> Postmaster {
         guard let pid = try context.guardEndpoint.state().postmaster else {
-            throw PostgresError.refused(doing, "Postgres does not run")
+            throw PostgresError.refused(doing, "Postgres is not running")
         }
         guard let postmaster = Postmaster(instance, pid: pid) else {
             throw PostgresError.refused(doing, "process \(pid) is not running in \(instance.dataDirectory)")

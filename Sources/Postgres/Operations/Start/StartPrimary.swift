@@ -15,7 +15,8 @@ struct StartPrimary {
             return
         }
         guard state.epoch != nil else {
-            throw PostgresError.refused("starting the primary", "the guard is not armed")
+            throw PostgresError.refused(
+                "starting the primary", "the guard is not armed, so this member may not run a primary")
         }
         try context.requireNoOtherPostmaster("starting the primary")
         try DataDirectory.checkForStart(instance)

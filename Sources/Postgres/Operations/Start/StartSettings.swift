@@ -38,7 +38,8 @@ struct StartSettings {
             guard own < needed else { continue }
             sizes.append((name, String(needed)))
             if least[name] == nil {
-                context.note("\(name) = \(own) is below the primary's: this standby starts with \(needed)")
+                context.note(
+                    "\(name) = \(own) is lower than on the primary: this standby starts with \(needed)")
             }
         }
         return sizes.sorted { $0.0 < $1.0 }

@@ -19,7 +19,7 @@ struct TrialStart {
 
     /// Builds the error for a Postgres that ended right after its start.
     func startFailure(_ arguments: [String], standby: Bool) throws -> PostgresError {
-        let taken = takenPort.map { "something else listens on \($0) (ss -ltnp shows it)" }
+        let taken = takenPort.map { "another process listens on \($0) (ss -ltnp shows it)" }
         let message = try taken ?? trialStart(arguments, standby: standby)
         return PostgresError.refused(
             "starting Postgres", "Postgres exited at startup: \(message ?? Self.unknownReason)")

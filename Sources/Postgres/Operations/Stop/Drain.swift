@@ -55,7 +55,7 @@ struct Drain {
                 "clients were still active when drain_timeout expired: their sessions are terminated")
         } catch {
             // The stop that follows ends all sessions.
-            Log.warning("clients can't be drained", [("error", "\(error)")])
+            Log.warning("client sessions can't be drained before the shutdown", [("error", "\(error)")])
         }
     }
 
@@ -70,7 +70,9 @@ struct Drain {
                 Deadline.pause(.milliseconds(1))
                 awaited = awaited.filter(Postmaster.isLoggingIn)
             }
-        } catch { Log.warning("logins can't be waited for", [("error", "\(error)")]) }
+        } catch {
+            Log.warning("can't wait for logins in progress before the shutdown", [("error", "\(error)")])
+        }
     }
 
     /// Commits with `synchronous_commit = off` or `local` outlast a shutdown that is cut short.

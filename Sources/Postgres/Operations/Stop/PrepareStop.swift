@@ -53,7 +53,7 @@ struct PrepareStop {
         _ rounds: inout CheckpointRounds, _ session: Connection, in context: OperationContext
     ) throws {
         let began = BootClock.now()
-        let former = rounds.shortest.map { "; the one before took \($0.wholeSeconds) s" } ?? ""
+        let former = rounds.shortest.map { "; the previous checkpoint took \($0.wholeSeconds) s" } ?? ""
         var nextProgress = Deadline.after(Self.progressInterval)
         try session.checkpoint {
             !context.cancellation.isCancelled

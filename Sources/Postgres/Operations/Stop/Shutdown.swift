@@ -32,7 +32,8 @@ struct Shutdown {
                     exchange(&progress, with: checkpointer.progress) != progress
                 else { return end }
                 context.tell(
-                    .progress("its checkpoint has written \((max(written, before) - before).byteSize)"))
+                    .progress(
+                        "the shutdown checkpoint has written \((max(written, before) - before).byteSize)"))
                 end = Deadline.after(bound)
                 return end
             }

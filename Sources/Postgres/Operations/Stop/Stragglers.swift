@@ -106,7 +106,7 @@ struct Stragglers {
             hurried[command.pid] = BootClock.now()
             send(number, to: command)
         }
-        return isFirst ? "archive_command hangs and is ended, so that Postgres can stop" : nil
+        return isFirst ? "archive_command hangs and is terminated, so that Postgres can stop" : nil
     }
 
     private mutating func hurryWalsender(_ sender: ProcessTable.Entry, _ role: String) -> String? {
@@ -118,7 +118,9 @@ struct Stragglers {
         guard now - known.since >= Self.stall, hurried[sender.pid] == nil else { return nil }
         hurried[sender.pid] = now
         send(SIGTERM, to: sender)
-        return "the client of \(role) confirms no WAL: the shutdown does not wait for it"
+        return
+            "the replication client of \(role) confirms no WAL: its walsender is terminated, so that "
+            + "Postgres can stop"
     }
 
     private func isDeaf(_ sender: ProcessTable.Entry) -> Bool {
