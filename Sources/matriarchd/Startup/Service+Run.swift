@@ -53,7 +53,7 @@ extension Service {
     private func answerChecks() {
         agent?.publisher.onInformed = nil
         guard !isReplacing else { return }
-        do { try web?.resume() } catch { Log.error("the checks can't be answered: \(error)") }
+        do { try web?.resume() } catch { Log.error("HTTP health checks can't be answered: \(error)") }
     }
 
     /// Links the ports that this node has. The proxy's own socket goes before a link.
@@ -63,7 +63,9 @@ extension Service {
         let ports = [configuration.postgresPort] + (isProxys == true ? [] : [configuration.proxyPort])
         let links = SocketLinks(to: configuration.postgresInstance)
         do { try links.keep(ports: ports.filter { $0 != 0 }) } catch {
-            Log.warning("clients without a host do not find Postgres", [("error", "\(error)")])
+            Log.warning(
+                "the links to the Unix sockets can't be created, so clients that give no host "
+                    + "can't connect", [("error", "\(error)")])
         }
     }
 
@@ -137,7 +139,9 @@ extension Service {
             case .able(let takesHandover): giveWay(agent, withHandover: takesHandover)
             case .unable(let reason):
                 for line in reason.split(separator: "\n") { Log.error("SIGUSR2: \(line)") }
-                Log.error("SIGUSR2: the binary on disk would not start; the running agent continues")
+                Log.error(
+                    "SIGUSR2: the binary on disk would not start; the running agent continues",
+                    [StartOutcome.refused.field])
             }
         }
     }
@@ -156,7 +160,7 @@ extension Service {
                 // Taking it back closes the listeners on a later exec, which may be of an older release.
                 _ = Handover.take(from: configuration.runtimeDirectory)
             }
-            Log.error("SIGUSR2: the running agent continues")
+            Log.error("SIGUSR2: the running agent continues", [StartOutcome.refused.field])
             isReplacing = false
             answerChecks()
         }

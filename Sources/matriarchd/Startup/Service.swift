@@ -40,7 +40,9 @@ final class Service {
             try listen(loop, agent, handover)
             try begin(agent)
             manager?.tell("READY=1")
-            Log.notice("matriarchd \(Release.version) runs", [("node", configuration.nodeName)])
+            Log.notice(
+                "matriarchd \(Release.version) runs",
+                [("node", configuration.nodeName), StartOutcome.done.field])
             // Real-time priority, where it is permitted, keeps a busy machine from delaying heartbeats.
             Thread.becomeRealtime()
             loop.run()
@@ -51,7 +53,7 @@ final class Service {
         } catch let error where error is StartError || error is SecretError || error is CertificateError {
             return refuse("\(error)")
         } catch {
-            Log.error("matriarchd can't start: \(error)")
+            Log.error("matriarchd can't start: \(error)", [StartOutcome.failed.field])
             return 1
         }
     }
@@ -64,7 +66,7 @@ final class Service {
     }
 
     private func refuse(_ text: String) -> Int32 {
-        Log.error("matriarchd can't start: \(text)")
+        Log.error("matriarchd can't start: \(text)", [StartOutcome.failed.field])
         return Program.configurationExit
     }
 }

@@ -33,7 +33,7 @@
 # Outside the block, since a failure in a rescue does not end the play in each version of Ansible.
 - name: Stop at the first member that fails
   ansible.builtin.fail:
-    msg: "{{ inventory_hostname }} has failed with the new settings, as told above. No further member is changed."
+    msg: "{{ inventory_hostname }} failed with the new settings; see the errors above. The remaining members were not changed."
   when: matriarch_has_failed | default(false)
 
 - name: Restart the node

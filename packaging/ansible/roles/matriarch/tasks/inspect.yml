@@ -24,7 +24,7 @@
   ansible.builtin.assert:
     that: matriarch_holders | length > 0
       or not matriarch_is_limited and matriarch_secrets.results | rejectattr('rc', 'defined') | list | length == 0
-    fail_msg: No member that answers has a cluster. Run this once without --limit.
+    fail_msg: None of the reachable members belongs to a cluster. To create one, run the playbook without --limit while all members are reachable.
     quiet: true
 
 - name: Read the major version of the cluster's data  # noqa: run-once[task]

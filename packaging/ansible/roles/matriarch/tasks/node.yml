@@ -46,11 +46,28 @@
 
 - name: Check the new settings on all members before any gets them
   ansible.builtin.command:
-    cmd: matriarchd --check-config --config /dev/stdin
+    cmd: matriarchd --check-config --json --config /dev/stdin
     stdin: "{{ lookup('ansible.builtin.template', 'matriarch.conf.j2') }}"
   register: matriarch_checked
+  failed_when: false
   changed_when: false
   check_mode: false
+
+# Earlier releases refuse --json. This task is also the one that fails if a setting is wrong.
+- name: Check the new settings again without JSON
+  ansible.builtin.command:
+    cmd: matriarchd --check-config --config /dev/stdin
+    stdin: "{{ lookup('ansible.builtin.template', 'matriarch.conf.j2') }}"
+  register: matriarch_checked_as_text
+  when: matriarch_checked.rc | default(1) != 0
+  changed_when: false
+  check_mode: false
+
+# Only the output of earlier releases is searched for a phrase. Their wording can no longer change.
+- name: Note the settings that need a restart of the node
+  ansible.builtin.set_fact:
+    matriarch_pending: "{{ (matriarch_checked.stdout | from_json).needs_node_restart if matriarch_checked.rc | default(1) == 0
+      else matriarch_checked_as_text.stdout_lines | select('search', 'needs a restart of the node') | list }}"
 
 - name: Find out whether the agent runs, has read its file, and leads  # noqa: command-instead-of-module
   ansible.builtin.shell: |
@@ -84,11 +101,11 @@
     matriarch_leads: "{{ 'leads' in matriarch_agent.stdout }}"
     matriarch_needs_agent: "{{ 'stopped' not in matriarch_agent.stdout
       and (matriarch_compared is changed or 'outdated' in matriarch_agent.stdout) }}"
-    matriarch_needs_restart: "{{ 'needs a restart of the node' in matriarch_checked.stdout }}"
+    matriarch_needs_restart: "{{ matriarch_pending | length > 0 }}"
 
 - name: Name the settings that wait for a restart of the node (matriarch_restart)
   ansible.builtin.debug:
-    msg: "{{ matriarch_checked.stdout_lines | select('search', 'pending:') | list }}"
+    msg: "{{ matriarch_pending }}"
   when: matriarch_needs_restart | bool
 
 # Each host includes the tasks of each member, so that all go through them in one order.

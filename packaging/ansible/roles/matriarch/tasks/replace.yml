@@ -1,5 +1,5 @@
 ---
-- name: Have the agent give way to a new one, or say why it does not  # noqa: command-instead-of-module
+- name: Replace the agent by a new one, or report why that failed  # noqa: command-instead-of-module
   ansible.builtin.shell: |
     systemctl -q is-active matriarchd || exec systemctl start matriarchd
     began=$(date '+%F %T.%6N')
@@ -8,6 +8,9 @@
       sleep 0.3
       log=$(journalctl -u matriarchd -o cat --since "$began")
       case $log in
+        *' agent_start=refused'* | *' agent_start=failed'*) break ;;
+        *' agent_start=done'*) exit 0 ;;
+        # Earlier releases do not log the field agent_start.
         *'the running agent continues'*) break ;;
         *'matriarchd can'?'t start'*) break ;;
         *'matriarchd '*' runs'*) exit 0 ;;
