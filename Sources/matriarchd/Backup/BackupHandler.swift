@@ -138,8 +138,8 @@ final class BackupHandler: PeerService {
             case .withoutPrimary where deadline.isPast:
                 call.fail(
                     .tryAgain,
-                    "no primary has been open for a minute: see `matriarch status`. The next one takes "
-                        + "up a backup that had begun")
+                    "no primary has accepted writes for a minute: see `matriarch status`. If a backup "
+                        + "had begun, the next primary resumes it")
             case .withoutPrimary, .queued, .starting, .copying, .finishing:
                 if progress.stage == .copying || progress.stage == .finishing { ticket.isRenewed = true }
                 call.send(progress)

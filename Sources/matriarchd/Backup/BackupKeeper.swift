@@ -46,7 +46,7 @@ final class BackupKeeper {
         var backupFailure: (kind: BackupCatalog.Kind, text: String)?
         var readingFailure: String?
         var noteFailure: String?
-        /// Why WAL goes to the other repository only.
+        /// Why WAL is archived only to the other repository.
         var pushFailure: String?
         /// When the archive is looked at for foreign timelines next.
         var lookAt: Int64 = 0
@@ -103,7 +103,7 @@ final class BackupKeeper {
         securityRevision = revision
         guard policy != primaryState?.policy else { return }
         if primaryState?.attempt != nil {
-            Log.notice("the running backup is broken off, and will be taken up again")
+            Log.notice("the running backup is interrupted, and will be resumed")
         }
         for job in [backup, reading, looking, noting] { job?.cancel() }
         // A new policy may be the repair, but a new primary or agent is none.
@@ -142,7 +142,7 @@ final class BackupKeeper {
             }
             guard primaryState.waiting.count < Self.mostTickets else {
                 (progress.stage, progress.failure) = (
-                    .failed, "\(Self.mostTickets) requests are waiting already"
+                    .failed, "\(Self.mostTickets) backup requests are already waiting"
                 )
                 return progress
             }
@@ -294,7 +294,7 @@ final class BackupKeeper {
                 self.primaryState?.planner.forgetPause()
                 readAgain()
             case .failure(let error) where isSkipped:
-                self.primaryState?.pushFailure = "WAL goes to the other repository only: \(error)"
+                self.primaryState?.pushFailure = "WAL is archived only to the other repository: \(error)"
             case .failure(let error):
                 self.primaryState?.noteFailure = "the access rules can't be saved in the repository: \(error)"
                 self.primaryState?.noteAt = Self.seconds + Self.lookInterval
@@ -396,7 +396,9 @@ final class BackupKeeper {
                 let label = try run.take(kind, isWanted: isWanted) { backupProgress.value = $0 }
                 if let now { try run.expire(at: now, broken: broken) { job.isWanted } }
                 return label
-            } catch  where !isClockKept { throw BackupError("the clock was set during the backup") }
+            } catch  where !isClockKept {
+                throw BackupError("the system clock was changed during the backup")
+            }
         } then: { [weak self] result in
             self?.backup = nil
             self?.other?.wake(in: 0)
@@ -408,7 +410,8 @@ final class BackupKeeper {
     /// A backup that is dated in the future would make pgBackRest refuse all later ones.
     private func refuseWaiting() {
         var progress = BackupProgress(.failed)
-        progress.failure = "the clock of \(node.me) disagrees with the majority's: see `matriarch doctor`"
+        progress.failure =
+            "the clock of \(node.me) differs from the clocks of most members: see `matriarch doctor`"
         conclude(primaryState?.waiting.map(\.id) ?? [], progress)
         primaryState?.waiting = []
     }

@@ -55,7 +55,10 @@ final class RepositoryHandler {
             return call.reply(RepositoryAnswer(present, second: second, lines: present == nil ? [hint] : []))
         }
         guard let asked = JSON.read(RepositoryRequest.self, from: payload.utf8) else {
-            return call.fail(.usage, "the request is not understood; are agent and command of one version?")
+            return call.fail(
+                .usage,
+                "the agent does not understand the request; do matriarch and matriarchd have the "
+                    + "same version?")
         }
         let wanted: BackupPolicy
         do { wanted = try asked.applied(to: present, cluster: document.clusterName) } catch {
@@ -71,14 +74,20 @@ final class RepositoryHandler {
     private func takeSecond(_ call: ControlCall, _ payload: String, _ document: ClusterDocument) {
         let present = document.backups(.second)?.policy
         guard let asked = JSON.read(RepositoryChange.self, from: payload.utf8) else {
-            guard payload == "off" else { return call.fail(.usage, "the request is not understood") }
+            guard payload == "off" else {
+                return call.fail(.usage, "the agent does not understand the request")
+            }
             let change = Change(
                 call: call, present: present, wanted: nil, rank: .second, other: document.backup)
             guard let location = present?.repository.location else {
                 return change.end("There is no second repository")
             }
-            if change.has(.dryRun) { return change.end("Nothing more would go to \(location)") }
-            return commit(change) { change.end("Nothing more goes to \(location), which stays as it is") }
+            if change.has(.dryRun) {
+                return change.end("Backups and WAL would no longer be sent to \(location)")
+            }
+            return commit(change) {
+                change.end("Backups and WAL are no longer sent to \(location); its files are kept")
+            }
         }
         guard document.backup != nil || call.arguments[.dryRun] != nil else {
             return call.fail(.refused, "the cluster has no first repository: give --repository too")
@@ -96,9 +105,10 @@ final class RepositoryHandler {
             return change.end("Backups are off already")
         }
         if change.has(.dryRun) {
-            return change.end("Backups and WAL archiving would end; \(location) would stay as it is")
+            return change.end(
+                "Backups and WAL archiving would be turned off; the files in \(location) would be kept")
         }
-        commit(change) { change.end("Backups and WAL archiving are off; \(location) stays as it is") }
+        commit(change) { change.end("Backups and WAL archiving are off; the files in \(location) are kept") }
     }
 
     // MARK: trying
@@ -108,7 +118,8 @@ final class RepositoryHandler {
             return change.call.fail(.tryAgain, "the cluster has no primary to test the repository")
         }
         guard change.other?.repository.location != trial.policy.repository.location else {
-            return refuse(change, (.refused, "it is the other repository already"))
+            return refuse(
+                change, (.refused, "the first and the second repository must be in different locations"))
         }
         var change = change
         let holders = node.dataMembers
@@ -118,10 +129,12 @@ final class RepositoryHandler {
         if !absent.isEmpty {
             guard change.has(.yes) else {
                 let reason =
-                    "the repository can't be tested on \(absent): wait for state started, or say --yes"
+                    "the repository can't be tested on \(absent): wait until `matriarch status` shows "
+                    + "the state started, or add --yes to skip the test there"
                 return change.call.fail(.tryAgain, reason)
             }
-            change.lines.append("warning: not tested on \(absent): run this command again later")
+            change.lines.append(
+                "warning: the repository was not tested on \(absent): run this command again later")
         }
         change.call.tell("Testing the repository on \(members.map(\.name).joined(separator: ", "))")
         trials.run(.look, of: trial, on: members) { [self] results in
@@ -132,10 +145,12 @@ final class RepositoryHandler {
                     "the \(name) of \(results.members { $0.ownArchiver != nil }.joined(separator: ", "))"
                 guard change.has(.yes) || change.has(.dryRun) else {
                     let reason =
-                        "\(own) would be replaced, and its archive get no more WAL: say --yes to agree"
+                        "\(own) would be replaced, and the existing archive would receive no more WAL: "
+                        + "say --yes to agree"
                     return change.call.fail(.refused, reason)
                 }
-                change.lines.append("warning: this replaces \(own), whose archive gets no more WAL")
+                change.lines.append(
+                    "warning: this replaces \(own), so the existing archive receives no more WAL")
             }
             write(change, trial, at: primary, members)
         }
@@ -210,7 +225,7 @@ final class RepositoryHandler {
                     + "restarts: run `matriarch restart --rolling`")
         }
         if isWaiting { return change.end("Backups to \(repository.location) begin after that restart") }
-        change.call.tell("Waiting for a WAL segment to arrive")
+        change.call.tell("Waiting for a WAL segment to arrive in the repository")
         trials.run(.confirm, of: trial, on: [node.openPrimary].compactMap(\.self)) { results in
             guard results.refusal != nil || results.outcomes.isEmpty else {
                 return change.end("Backups are set up: WAL arrives in \(repository.location)")
@@ -218,7 +233,7 @@ final class RepositoryHandler {
             let reason = results.refusal?.reason ?? "the cluster has no primary"
             change.call.fail(
                 .tryAgain,
-                "the settings are changed, but no WAL has arrived yet: \(reason)")
+                "the settings are changed, but no WAL has arrived in the repository yet: \(reason)")
         }
     }
 }

@@ -67,7 +67,7 @@ final class RestoreHandler: PeerService {
 
     private func askPrimary(_ done: @escaping (Answer) -> Void) {
         guard let primary = node.openPrimary else {
-            return done(Answer(refusal: "the cluster has no primary that takes writes"))
+            return done(Answer(refusal: "the cluster has no primary that accepts writes"))
         }
         // A primary that is lost is not waited for as long as one that archives.
         peers.ask(primary, PeerRequests.clock, "", within: .seconds(3)) { [peers] clock in
@@ -84,7 +84,8 @@ final class RestoreHandler: PeerService {
             return done(Answer(refusal: "\(me) is not the primary any more"))
         }
         if limit.isReached {
-            return done(Answer(refusal: "\(me) prepares \(Self.mostAtOnce) restores already"))
+            return done(
+                Answer(refusal: "\(me) is already preparing \(Self.mostAtOnce) restores; try again later"))
         }
         BackgroundJob("restore", on: loop).run(limit: limit, { try RestoreMark(on: instance) }) { [self] in
             switch $0 {

@@ -55,7 +55,7 @@ final class VerifyHandler: PeerService {
             let able = document.members.filter { $0.kind != .witness }.map(\.id)
             guard able.contains(MemberID(name)) else {
                 let names = able.map(\.name).joined(separator: ", ")
-                return call.fail(.refused, "\(name) is not a member with Postgres; those are \(names)")
+                return call.fail(.refused, "\(name) is not a member with Postgres; choose one of \(names)")
             }
             members = [MemberID(name)]
         }
@@ -77,7 +77,7 @@ final class VerifyHandler: PeerService {
         let done = { [self] (news: VerifyNews) in
             restsUntil = Deadline.after(rest)
             guard let refusal = news.refusal else { return }
-            Log.warning("the scheduled restore test was not made", [("reason", refusal)])
+            Log.warning("the scheduled restore test was not run", [("reason", refusal)])
             guard news.isLasting else { return }
             let result = BackupVerification(
                 ended: WallClock.now().seconds, member: node.me.name, backup: nil, target: nil,
@@ -120,7 +120,8 @@ final class VerifyHandler: PeerService {
         guard let member = members.first else {
             let reasons = refusals.map { "\($0.member): \($0.refusal ?? "")" }.joined(separator: "; ")
             let refusal =
-                "no member made the restore test: " + (reasons.isEmpty ? "none is started" : reasons)
+                "no member ran the restore test: "
+                + (reasons.isEmpty ? "no member is in the state started" : reasons)
             let isLasting = !reasons.isEmpty && refusals.allSatisfy(\.isLasting)
             return done(VerifyNews(member: node.me.name, refusal: refusal, isLasting: isLasting))
         }

@@ -75,7 +75,7 @@ final class AccessHandler: PeerService {
         } then: { result in
             switch result {
             case .success(let answer): call.reply(answer)
-            case .failure(let error): call.fail(.tryAgain, "this node's Postgres can't be asked: \(error)")
+            case .failure(let error): call.fail(.tryAgain, "Postgres on this node can't be queried: \(error)")
             }
         }
     }
@@ -93,7 +93,8 @@ final class AccessHandler: PeerService {
     /// The command line sends the content of the files in place of the operand.
     private func set(_ call: ControlCall) {
         guard let proposal: AccessProposal = JSON.read(from: (call.arguments[.file] ?? "").utf8) else {
-            return call.fail(.usage, "the rules are not understood; are agent and command of one version?")
+            return call.fail(
+                .usage, "the agent can't read the rules; do matriarch and matriarchd have the same version?")
         }
         let wanted: AccessPolicy
         do { wanted = try proposal.policy(after: policy) } catch { return call.fail(.refused, "\(error)") }
@@ -143,14 +144,14 @@ final class AccessHandler: PeerService {
         let asked = holders.filter { member in member == me || reachable.contains { $0.name == member.name } }
         peers.askAll(asked, PeerRequests.access, policy, within: Self.trialTimeout + .seconds(1)) { answers in
             if let own = answers[me], own.refusal != nil { return done([(me.name, own)]) }
-            done(holders.map { ($0.name, answers[$0] ?? AccessTrial(obstacle: "it does not answer")) })
+            done(holders.map { ($0.name, answers[$0] ?? AccessTrial(obstacle: "its agent does not answer")) })
         }
     }
 
     private func test(_ policy: AccessPolicy, _ done: @escaping (AccessTrial) -> Void) {
         let configuration = node.configuration
         guard configuration.nodeKind == .data else {
-            return done(AccessTrial(obstacle: "it is a \(configuration.nodeKind)"))
+            return done(AccessTrial(obstacle: "a \(configuration.nodeKind) has no Postgres"))
         }
         let isPooled = configuration.proxyPoolerPort != 0 || configuration.pgbouncerSocket != nil
         let instance = configuration.postgresInstance

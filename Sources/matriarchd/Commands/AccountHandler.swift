@@ -61,10 +61,10 @@ final class AccountHandler {
     func take(_ call: ControlCall) {
         let step = Step(call.arguments[.matter] ?? "")
         if case .unknown = step {
-            return call.fail(.usage, "the request on roles or databases is not understood")
+            return call.fail(.usage, "the agent does not understand this request about roles or databases")
         }
         guard let member = step.member.map({ MemberID($0) }) ?? node.openPrimary else {
-            return call.reply(AccountProgress(.notNow, "the cluster has no primary that takes writes"))
+            return call.reply(AccountProgress(.notNow, "the cluster has no primary that accepts writes"))
         }
         peers.ask(member, PeerRequests.accounts, step, within: Self.timeout) {
             var progress = $0 ?? AccountProgress(.silent, "the agent of \(member) does not answer")

@@ -95,7 +95,7 @@ final class AccountJobs {
     private func obstacle(to request: AccountRequest) -> String? {
         let me = node.me
         if request.action == .endSessions || node.openPrimary == me { return nil }
-        return "\(me) is not a primary that takes writes"
+        return "\(me) is not a primary that accepts writes"
     }
 
     private func start(_ job: Job, _ request: AccountRequest) {
@@ -103,7 +103,8 @@ final class AccountJobs {
         if let reason = obstacle(to: request) { return job.end(as: .declined(reason)) }
         guard let document = node.document else { return job.end(as: .declined("\(me) is in no cluster")) }
         guard jobs.values.count(where: \.isRunning) < Self.mostAtOnce else {
-            return job.end(as: .declined("\(me) works on \(Self.mostAtOnce) such commands already"))
+            return job.end(
+                as: .declined("\(me) is already running \(Self.mostAtOnce) role or database commands"))
         }
         let accounts = LocalAccounts(
             node.configuration.postgresInstance, document.credentials,

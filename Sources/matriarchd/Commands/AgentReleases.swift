@@ -9,7 +9,7 @@ extension StatusReport {
             numbers($0.agentVersion ?? release).lexicographicallyPrecedes(numbers(release))
         }
         guard let old else { return nil }
-        return "\(old.name) has matriarchd \(old.agentVersion ?? ""), which knows no \(feature): "
-            + "first bring all members to \(Release.version)"
+        return "\(old.name) has matriarchd \(old.agentVersion ?? ""), which does not support \(feature): "
+            + "first upgrade all members to \(Release.version)"
     }
 }

@@ -13,12 +13,13 @@ final class CertificateHandler {
 
     func take(_ call: ControlCall) {
         guard let document = node.document else {
-            return call.fail(.tryAgain, "this node is in no cluster yet, so it knows no authority")
+            return call.fail(.tryAgain, "this node is in no cluster yet, so it has no CA certificate")
         }
         guard let security = document.security, security.wantsTLS || security.tls != .off else {
             return call.fail(
                 .refused,
-                "tls is off, so the agents issue no certificate for clients: `matriarch config set tls=on`")
+                "tls is off, so the agents issue no certificate for clients: run `matriarch "
+                    + "config set tls=on`")
         }
         let key = security.keys.current
         do {

@@ -82,8 +82,9 @@ final class ChecksHandler: PeerService {
             let isFailing = list.contains { $0.group == MemberCheck.readiness && $0.isFailing }
             let fault = ReadinessFault(
                 .pending,
-                "\(me) could not try its readiness now: Postgres is being changed, or does not answer",
-                remedy: "`matriarch explain \(me)`, and try again")
+                "\(me) could not run its readiness checks now: an operation on Postgres is in "
+                    + "progress, or Postgres does not answer",
+                remedy: "run `matriarch explain \(me)`, then try again")
             done(isTried || isFailing ? list : list + [MemberCheck(node: me, fault)])
         }
     }
@@ -92,8 +93,8 @@ final class ChecksHandler: PeerService {
     private static func unasked(_ member: StatusReport.Line) -> [MemberCheck] {
         guard member.reachable else { return member.notReady.map { MemberCheck(node: member.name, $0) } }
         let fault = ReadinessFault(
-            .agent, "the agent on \(member.name) gave no answer that can be read",
-            remedy: "on \(member.name): `matriarch checks \(member.name)`")
+            .agent, "the agent on \(member.name) did not answer, or its answer can't be read",
+            remedy: "on \(member.name), run `matriarch checks \(member.name)`")
         return [MemberCheck(node: member.name, fault)]
     }
 }

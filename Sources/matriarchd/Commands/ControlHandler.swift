@@ -99,7 +99,7 @@ final class ControlHandler: ControlServerDelegate {
         case .release: release(call)
         case .url, .connect, .adopt, .secretCreate, .userList, .userCreate, .userDrop, .databaseList,
             .databaseCreate, .databaseDrop, .attach, .detach, .importPatroni, .importRepmgr:
-            call.fail(.usage, "\(entry.name) is not for the agent")
+            call.fail(.usage, "\(entry.name) is not a command that the agent handles")
         }
     }
 
@@ -170,7 +170,7 @@ final class ControlHandler: ControlServerDelegate {
             .memberRemove: node.previewRemoval, .memberDemoteVoter: node.previewDemotion,
         ]
         guard let known = command.flatMap(CommandID.init), let preview = previews[known] else {
-            return call.fail(.usage, "'\(command ?? "")' has no preview")
+            return call.fail(.usage, "'\(command ?? "")' does not support a dry run")
         }
         call.reply(preview(member(in: call.arguments)))
     }
@@ -204,7 +204,9 @@ final class ControlHandler: ControlServerDelegate {
             if let member, node.document?.removed.contains(where: { $0.id.name == member }) == true,
                 !events.contains(where: { $0.node == member })
             {
-                call.tell("\(member) was removed: its events are on that machine")
+                call.tell(
+                    "\(member) was removed from the cluster: its events are stored only on "
+                        + "its own machine")
             }
             var follower = EventFollower(node: member, since: since)
             for event in follower.news(in: events) { send(event, to: call.id) }
@@ -212,12 +214,15 @@ final class ControlHandler: ControlServerDelegate {
             for (name, oldest) in ControlHandler.cut(events, asking: node.configuration.nodeName)
             where oldest >= since && (member == nil || name == member) {
                 let isOwn = name == node.configuration.nodeName
-                let place = isOwn ? "in \(journal.path)" : "run `matriarch events` there"
+                let place = isOwn ? "see \(journal.path)" : "run `matriarch events` on \(name)"
                 call.tell("\(name) has older events: \(place)")
             }
             guard follow else { return call.finish() }
             guard followers.count < ControlHandler.followerLimit else {
-                return call.fail(.tryAgain, "\(ControlHandler.followerLimit) clients follow already")
+                return call.fail(
+                    .tryAgain,
+                    "\(ControlHandler.followerLimit) clients are already following the events, which "
+                        + "is the limit")
             }
             followers[call.id] = follower
             askAgain()
@@ -323,8 +328,8 @@ final class ControlHandler: ControlServerDelegate {
         if let region = call.arguments[.region] {
             return call.fail(
                 .refused,
-                "--force promotes only in the primary region; if that is lost: matriarch quorum force "
-                    + "--region \(region)")
+                "--force promotes only in the primary region; if that region is lost, run: matriarch "
+                    + "quorum force --region \(region)")
         }
         call.submit(.forceFailover(target: call.arguments[.to].map { MemberID($0) }, consent(call)))
     }

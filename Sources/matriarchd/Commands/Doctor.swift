@@ -73,7 +73,7 @@ final class Doctor {
 
     private static let stuck = Finding(
         .warning, "doctor", "the checks of this machine timed out: a disk or DNS may hang",
-        remedy: "there: dmesg | tail; ps -u postgres -Lo stat,wchan,comm | grep ^D")
+        remedy: "on that node, run: dmesg | tail; ps -u postgres -Lo stat,wchan,comm | grep ^D")
 
     private static func slowFindings(_ configuration: Configuration, _ members: [Member]?) -> [Finding] {
         let unreadable = AgentUser(of: configuration).findings
@@ -113,8 +113,8 @@ final class Doctor {
         } catch {
             let remedy =
                 error is SecretError
-                ? "copy the file from another member: chown postgres, chmod 600"
-                : "replace the files: the agent reads them once a minute"
+                ? "copy the secret file from another member, and give it owner postgres and mode 600"
+                : "replace the certificate files: the agent reads them once a minute"
             return [Finding(.alarm, "secret", "the agent would not start again: \(error)", remedy: remedy)]
         }
     }
@@ -123,7 +123,7 @@ final class Doctor {
     private static func certificateFindings(_ instance: PostgresInstance, within time: Duration) -> [Finding]
     {
         guard time > .zero, let path = instance.certificateFile(within: time) else { return [] }
-        let remedy = "put a new certificate in \(path), then: select pg_reload_conf()"
+        let remedy = "put a new certificate in \(path), then run: select pg_reload_conf()"
         guard let text = try? Files.readAll(path, limit: 1 << 20), let end = Certificate.end(of: text) else {
             let problem = "the certificate of Postgres, \(path), can't be read"
             return [Finding(.warning, "certificate", problem, remedy: remedy)]
@@ -153,8 +153,9 @@ final class Doctor {
             guard let reason = probe.refusal(until: deadline) else { return nil }
             let port = member.postgresPort
             return Finding(
-                .warning, "ports", "Postgres on \(member.id) can't be reached from here: \(reason)",
-                remedy: "let the members reach \(member.address) on postgres_port (\(port)), or start it")
+                .warning, "ports", "Postgres on \(member.id) can't be reached from this node: \(reason)",
+                remedy: "let the members reach \(member.address) on postgres_port (\(port)), or start "
+                    + "Postgres on \(member.id)")
         }
     }
 
@@ -190,8 +191,10 @@ final class Doctor {
         return answers.all.flatMap(\.value)
             + missing.map { name, reason in
                 Finding(
-                    .warning, "doctor", "its agent \(reason): only what other members see of it is shown",
-                    remedy: "there: matriarch doctor", node: name)
+                    .warning, "doctor",
+                    "its agent \(reason): only the other members' findings about this "
+                        + "member are shown",
+                    remedy: "on \(name), run: matriarch doctor", node: name)
             }
     }
 
@@ -210,9 +213,10 @@ final class Doctor {
                 ? "" : "; a primary whose clock is wrong takes no backup"
             return Finding(
                 .warning, "clock",
-                "its clock is \(abs(offset)) ms \(way) \(name)'s: no danger for the "
-                    + "lease, but timestamps in logs and events are out of order" + held,
-                remedy: "apt install chrony, on each member", node: answer.member.name)
+                "its clock is \(abs(offset)) ms \(way) the clock of \(name): this does not affect the "
+                    + "primary's lease, but timestamps in logs and events are out of order" + held,
+                remedy: "synchronize the clocks: run `apt install chrony` on each member",
+                node: answer.member.name)
         }
     }
 }

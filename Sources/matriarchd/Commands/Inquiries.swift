@@ -39,7 +39,7 @@ final class Inquiries: PeerService {
     func unlogged(_ done: @escaping ([String]) -> Void) {
         guard let primary = node.openPrimary else { return done([]) }
         let unknown = [
-            "unlogged tables, which a switchover empties, were not looked for: "
+            "the check for unlogged tables, which a switchover empties, was skipped: "
                 + "\(primary) did not answer in time"
         ]
         peers.ask(primary, PeerRequests.unlogged, "", within: Self.budget * 2) {

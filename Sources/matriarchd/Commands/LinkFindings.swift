@@ -20,11 +20,11 @@ struct LinkFindings {
             node.configuration.replicationCertificates == .off
         else { return [] }
         let problem =
-            "replication between the members is in plain text, or with `ssl` on unverified: whoever is on "
-            + "the network can read or change the WAL"
+            "replication between the members is in plain text, or uses `ssl` without verifying "
+            + "certificates: anybody on the network can read or change the WAL"
         let remedy =
             document.security?.wantsTLS == true
-            ? "tls comes on when every data member is there and runs this release: matriarch status"
+            ? "TLS is enabled once every data member is reachable and runs this release: see matriarch status"
             : "matriarch config set tls=on"
         return [.advice("tls", problem, remedy: remedy)]
     }
@@ -36,7 +36,7 @@ struct LinkFindings {
             if places.isEmpty, seed.host.hasPrefix(PeerAddress.groupPrefix) {
                 return [
                     Finding(
-                        .warning, "peers", "\(seed.host) resolves to no node but this one",
+                        .warning, "peers", "\(seed.host) does not resolve to any node other than this one",
                         remedy: "start the other nodes, or fix the DNS records of that name")
                 ]
             }
@@ -46,10 +46,13 @@ struct LinkFindings {
 
     private func finding(_ place: PeerPlace) -> Finding {
         let address = place.endpoint
-        if let peer = place.peer { return Finding(.note, "peers", "linked with \(peer) at \(address)") }
-        guard let failure = place.failure else { return Finding(.note, "peers", "\(address) is being tried") }
+        if let peer = place.peer { return Finding(.note, "peers", "connected to \(peer) at \(address)") }
+        guard let failure = place.failure else {
+            return Finding(.note, "peers", "trying to connect to \(address)")
+        }
         return Finding(
-            .warning, "peers", "no link to \(address): \(failure)", remedy: remedy(failure, at: address))
+            .warning, "peers", "no connection to \(address): \(failure)", remedy: remedy(failure, at: address)
+        )
     }
 
     /// Each pair of agents has two links, one opened by either side: so both directions are known here.
@@ -61,7 +64,7 @@ struct LinkFindings {
         var findings: [Finding] = []
         for member in others where !there.contains(member.id.name) || !here.contains(member.id.name) {
             let isHere = there.contains(member.id.name)
-            let way = isHere ? "from \(member.id) to here" : "from here to \(member.id)"
+            let way = isHere ? "from \(member.id) to this node" : "from this node to \(member.id)"
             let goal = isHere ? node.settings.member : member
             let target = PeerTarget(host: goal.address, port: UInt16(clamping: goal.peerPort))
             let failure = isHere ? nil : network.places(of: target).first?.failure
@@ -73,11 +76,12 @@ struct LinkFindings {
             findings.append(
                 Finding(
                     .warning, "ports",
-                    "no link between agents \(way)" + (failure.map { ": \($0)" } ?? ""),
+                    "no connection between the agents \(way)" + (failure.map { ": \($0)" } ?? ""),
                     remedy: remedy(failure, at: target.endpoint)))
         }
         if findings.isEmpty, absent.isEmpty, !others.isEmpty {
-            findings.append(Finding(.ok, "ports", "links to and from all \(others.count) other agents"))
+            findings.append(
+                Finding(.ok, "ports", "connected in both directions with all \(others.count) other agents"))
         }
         return findings
     }
@@ -86,7 +90,7 @@ struct LinkFindings {
         let open = "let the members reach \(address.host) on peer_port (\(address.port))"
         switch failure {
         case nil: return open
-        case .noAnswer: return "start matriarchd there, and " + open
+        case .noAnswer: return "start matriarchd on \(address.host), and " + open
         case .noAddress: return "fix the host name: `getent hosts \(address.host)` must show its address"
         case .refused(let reason): return remedy(reason)
         }
@@ -95,13 +99,16 @@ struct LinkFindings {
     private func remedy(_ reason: RefusalReason) -> String {
         switch reason {
         case .otherSecret, .proofRefused, .noSecret, .noCertificate, .otherCertificate, .namesAnother:
-            "give both nodes the same cluster_secret_file, or certificates of one authority, and restart "
+            "give both nodes the same cluster_secret_file, or certificates from the same CA, and restart "
                 + "matriarchd"
         case .retiredSecret, .ownSecretRetired:
-            "copy a member's rotated secret to the node that has the old one, and restart matriarchd there"
-        case .revoked: "stop matriarchd there, or give it a certificate with a new key and let it join again"
+            "copy the current secret from a member to the node that has the old secret, and restart "
+                + "matriarchd on that node"
+        case .revoked:
+            "stop matriarchd on the refused node, or give that node a certificate with a new key and "
+                + "let it join again"
         case .otherCluster, .ownName, .otherName, .otherVersions, .malformed, .tooManyLinks, .refusedByPeer:
-            "fix that on either node and restart matriarchd, or point peers elsewhere"
+            "fix the cause on one of the two nodes and restart matriarchd, or correct the setting peers"
         }
     }
 }

@@ -13,16 +13,21 @@ struct OldLibraries {
 
     var findings: [Finding] {
         do { return try ofOurs() + ofPostgres() } catch {
-            return [Finding(.note, "libraries", "the processes' libraries were not checked: \(error)")]
+            return [
+                Finding(
+                    .note, "libraries", "the check for processes that use replaced libraries failed: \(error)"
+                )
+            ]
         }
     }
 
     /// The guard is linked statically.
     private func ofOurs() throws -> [Finding] {
-        let replace = "there: systemctl kill --kill-whom=main -s SIGUSR2 matriarchd"
+        let replace = "on that node, run: systemctl kill --kill-whom=main -s SIGUSR2 matriarchd"
         let remedies = [
             "matriarch-proxy": replace,
-            "matriarch-tls": "it serves kept sessions of an earlier proxy: have their clients reconnect",
+            "matriarch-tls": "this process still serves TLS sessions from an earlier proxy: have their "
+                + "clients reconnect",
         ]
         let all = try Files.list("/proc").compactMap { Int32($0).flatMap(ProcessTable.entry) }
         return finding(of: "matriarchd", [getpid()], remedy: replace)

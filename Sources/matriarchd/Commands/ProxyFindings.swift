@@ -13,8 +13,8 @@ enum ProxyFindings {
         return [
             .advice(
                 "access",
-                "a local client without TLS crosses the network in clear text, also one of localhost or of "
-                    + "the Unix socket: the proxy adds no encryption",
+                "the traffic of a local client without TLS crosses the network in clear text, even if "
+                    + "it uses localhost or the Unix socket: the proxy adds no encryption",
                 remedy: "with tls=on, connect over TCP with sslmode=require or stricter, and write hostssl "
                     + "in the access rules")
         ]
@@ -29,16 +29,16 @@ enum ProxyFindings {
                 Finding(
                     .alarm, "access",
                     "the proxy is turned off, and the access rules need it: while this member is the "
-                        + "primary or serves reads, the other nodes refuse their clients",
-                    remedy: "there: set proxy_port, and restart the agent")
+                        + "primary or serves reads, the proxies on the other nodes refuse client connections",
+                    remedy: "set proxy_port on that node, and restart the agent")
             ]
         }
         guard configuration.proxyPoolerPort != 0 else { return [] }
         return [
             Finding(
                 .warning, "access",
-                "the clients of the pooler count as 127.0.0.1 in the access rules, wherever they come from",
-                remedy: "let the firewall or the pooler's own rules decide who may reach it")
+                "the access rules see all clients of the pooler as 127.0.0.1, whatever their real address is",
+                remedy: "restrict access to the pooler with a firewall or with the pooler's own rules")
         ]
     }
 }

@@ -49,10 +49,11 @@ final class RelayedSessions {
     private func open() -> AccountProgress {
         let (me, configuration) = (node.me, node.configuration)
         guard node.openPrimary == me else {
-            return AccountProgress(.notNow, "\(me) is not a primary that takes writes")
+            return AccountProgress(.notNow, "\(me) is not a primary that accepts writes")
         }
         guard connections.count < Self.mostAtOnce else {
-            return AccountProgress(.notNow, "\(me) carries \(Self.mostAtOnce) such sessions already")
+            return AccountProgress(
+                .notNow, "\(me) is already relaying \(Self.mostAtOnce) sessions for matriarch commands")
         }
         let ticket = SecureRandom.key()
         let path = "\(configuration.runtimeDirectory)/.s.PGSQL.\(configuration.postgresPort)"

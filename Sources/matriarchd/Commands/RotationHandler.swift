@@ -46,9 +46,9 @@ final class RotationHandler {
     }
 
     private static let derivedAuthority =
-        "replication_certificates takes its certificates from the secret, so a rotation would stop "
-        + "replication. First set it to 'offer' and then to 'off' on every node, and let `matriarch config "
-        + "set tls=on` protect replication"
+        "replication_certificates derives its certificates from the cluster secret, so a rotation would stop "
+        + "replication. First set replication_certificates to 'offer' and then to 'off' on every node, "
+        + "and let `matriarch config set tls=on` protect replication"
 
     private func rotatePassword(_ call: ControlCall, _ document: ClusterDocument) {
         guard let role = call.arguments[.role].flatMap(RotatedRole.init) else {

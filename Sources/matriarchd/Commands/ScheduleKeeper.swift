@@ -66,7 +66,7 @@ final class ScheduleKeeper {
                 let primary = status.primary
             else { return }
             if primary == target.name { return end(command, .notice, "is done: \(primary) is the primary") }
-            end(command, .warning, "failed: \(primary) is the primary")
+            end(command, .warning, "failed: \(primary) is the primary, not \(target.name)")
         }
     }
 
@@ -88,7 +88,8 @@ final class ScheduleKeeper {
         guard committed.term == version.term else {
             // A later leader may have dropped this change, and then has the command in its schedule.
             if node.document?.scheduled.contains(command) == true { return stage = .idle }
-            return end(command, .warning, "is not run by \(node.me): the leader changed as it came due")
+            return end(
+                command, .warning, "is not run by \(node.me): the Raft leader changed at the scheduled time")
         }
         guard let now = clock.now else { return }
         let late = now - command.at

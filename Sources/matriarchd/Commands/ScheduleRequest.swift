@@ -35,7 +35,7 @@ struct ScheduleRequest {
 
     private func add(_ kind: ScheduledCommand.Kind, member: MemberID?, region: String?) {
         guard let at = arguments[.at].flatMap({ Int64($0) }), (0...Self.latest).contains(at) else {
-            return call.fail(.usage, "--at: the agent takes a time in seconds since 1970")
+            return call.fail(.usage, "--at: the agent expects a time in seconds since 1970")
         }
         let command = ScheduledCommand(kind, at: at, member: member, region: region)
         let isPaused = node.status().paused
@@ -44,7 +44,8 @@ struct ScheduleRequest {
             answer.target = member
             answer.content = [.plain("a \(command.text) is scheduled for \(command.date)")]
             if isPaused {
-                answer.content.append(.warning("it is dropped if the cluster is still paused then"))
+                answer.content.append(
+                    .warning("the scheduled command is dropped if the cluster is still paused at that time"))
             }
             call.conclude(answer)
         }
@@ -65,8 +66,8 @@ struct ScheduleRequest {
         {
             return call.fail(
                 .refused,
-                "a \(other.text) is scheduled: `matriarch restart --abort` cancels all restarts, and with "
-                    + "NODE that member's")
+                "a \(other.text) is scheduled: `matriarch restart --abort` cancels all scheduled "
+                    + "restarts; add NODE to cancel only the restart of that member")
         }
         call.submit(.schedule(change: .abort(kind: .restart, member: arguments[.node].map { MemberID($0) })))
     }

@@ -39,7 +39,7 @@ final class SessionsHandler: PeerService {
 
     func take(_ call: ControlCall) {
         guard let document = node.document, let primary = document.primary?.member else {
-            return call.fail(.tryAgain, "this node knows no primary: see `matriarch status`")
+            return call.fail(.tryAgain, "this node does not know of a primary: see `matriarch status`")
         }
         sendBackends(of: primary, to: call, isSecondLook: false) { [self] in
             sendClients(of: document.members, to: call) { [self] in
@@ -93,7 +93,9 @@ final class SessionsHandler: PeerService {
 
     private func ownBackends(after pid: Int32, _ done: @escaping (SessionPage) -> Void) {
         let name = node.me.name
-        guard node.servedEpoch != nil else { return done(SessionPage(node: name, failure: "it is not open")) }
+        guard node.servedEpoch != nil else {
+            return done(SessionPage(node: name, failure: "it does not accept writes"))
+        }
         finder.list(after: pid, limit: Self.backendsPerPage) { found in
             guard let found else { return done(SessionPage(node: name, failure: "Postgres does not answer")) }
             var page = SessionPage(node: name)

@@ -23,9 +23,9 @@ struct SettingsComparison {
         func text(showsValue: Bool) -> String {
             let own = value.flatMap { showsValue ? "'\($0)'" : nil } ?? "another value"
             return switch kind {
-            case .overruled: "\(member) has \(own) by ALTER SYSTEM"
+            case .overruled: "\(member) has \(own), set by ALTER SYSTEM"
             case .notInForce: "\(member) still runs with \(own)"
-            case .notThereYet: "\(member) has not applied it yet"
+            case .notThereYet: "\(member) has not applied the setting yet"
             }
         }
     }
@@ -68,7 +68,8 @@ struct SettingsComparison {
         guard members.count > 1 else { return [] }
         return silent.map {
             Finding(
-                .note, "settings", "its parameters were not compared with the others': no answer came",
+                .note, "settings",
+                "its parameters were not compared with those of the other members: it did not answer",
                 node: $0)
         }
     }
@@ -79,10 +80,11 @@ struct SettingsComparison {
             departures(from: setting).filter { $0.kind == .overruled }.map { departure in
                 Finding(
                     .warning, "settings",
-                    "\(setting.name) is not the cluster's: \(departure.text(showsValue: false))",
+                    "\(setting.name) differs from the cluster-wide value: "
+                        + "\(departure.text(showsValue: false))",
                     remedy:
-                        "unless that member needs its own value, there: alter system reset \(setting.name); "
-                        + "select pg_reload_conf()",
+                        "unless that member needs its own value, run on it: alter system reset "
+                        + "\(setting.name); select pg_reload_conf()",
                     node: departure.member)
             }
         }
@@ -101,10 +103,10 @@ struct SettingsComparison {
             return Finding(
                 Self.weighty.contains(name) ? .warning : .note, "settings",
                 "\(name) is not the same on all members (\(groups.sorted().joined(separator: " | "))), so it "
-                    + "changes with the primary",
+                    + "can change after a failover or switchover",
                 remedy:
-                    "if one value suits every member: matriarch config set \(name)=…, and remove it "
-                    + "from the members' own files")
+                    "if one value suits every member, run `matriarch config set \(name)=…`, and remove "
+                    + "the parameter from the members' own files")
         }
     }
 }

@@ -86,7 +86,12 @@ final class SettingsHandler: PeerService {
                 return call.reply(
                     Dictionary(ownLines.map { ($0.key, $0.becomes ?? $0.value) } + parameters) { $1 })
             }
-            if deadline.isPast { return call.fail(.tryAgain, answer.reason ?? "this node lags the leader") }
+            if deadline.isPast {
+                return call.fail(
+                    .tryAgain,
+                    answer.reason ?? "this node has not yet received the latest settings from the Raft leader"
+                )
+            }
             loop.after(.milliseconds(100)) { self.export(call, until: deadline) }
         }
     }
@@ -257,7 +262,8 @@ final class SettingsHandler: PeerService {
             let names = trial.overruled.joined(separator: ", ")
             let resets = trial.overruled.map { "alter system reset \($0); " }.joined()
             return
-                "`alter system` on \(member) overrides \(names); run there: \(resets)select pg_reload_conf()"
+                "`alter system` on \(member) overrides \(names); to undo that, run on \(member): "
+                + "\(resets)select pg_reload_conf()"
         }
         warnings += trials.compactMap { member, trial in
             trial.obstacle.map { "not tested on \(member): \($0)" }

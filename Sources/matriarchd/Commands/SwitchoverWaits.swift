@@ -56,7 +56,7 @@ final class SwitchoverWaits {
         backups.lookForTimelines { [self] in
             // Questions to a lost primary may outlast its failover.
             if let former = wish.primary, let now = node.document?.primaryMember, now != former {
-                return giveUp(wish, "\(now) has taken over from \(former) meanwhile")
+                return giveUp(wish, "\(now) has replaced \(former) as the primary in the meantime")
             }
             attempt(wish)
         }
@@ -92,7 +92,7 @@ final class SwitchoverWaits {
         }
         loop.at(now + Self.interval) { [self] in
             guard wish.isWanted() else {
-                return giveUp(wish, "it was interrupted while it waited: \(reason)")
+                return giveUp(wish, "the switchover was interrupted while it was waiting: \(reason)")
             }
             guard !isOvertaken(wish) else { return giveUp(wish, reason) }
             attempt(wish)

@@ -64,7 +64,7 @@ final class GuardKeeper {
     func disarm(epoch: Term) { ask(.disarm(epoch: epoch)) }
 
     func kill(reason: String) {
-        Log.warning("ending Postgres: \(reason)")
+        Log.warning("terminating Postgres: \(reason)")
         ask(.kill)
     }
 
@@ -202,9 +202,9 @@ final class GuardKeeper {
     private func take(_ event: GuardEvent) {
         switch event.kind {
         case .exited: Log.notice("Postgres has ended", [("how", describe(event.state.exit))])
-        case .killed: Log.notice("Postgres was ended, no process of it is left")
+        case .killed: Log.notice("Postgres was terminated, and none of its processes is left")
         case .fenced where event.state.isSuspended: break
-        case .fenced(let reason): Log.warning("the guard ends Postgres", [("reason", reason)])
+        case .fenced(let reason): Log.warning("the guard terminates Postgres", [("reason", reason)])
         }
         report(event.state)
     }
@@ -233,14 +233,14 @@ final class GuardKeeper {
 
     private var starved: String {
         guard let before = killsBefore, let now = MemoryPressure.kills, now > before else { return "" }
-        return "; meanwhile the kernel's OOM killer ended \(now - before) of this machine's processes"
+        return "; meanwhile the kernel's OOM killer terminated \(now - before) of this machine's processes"
     }
 
     /// Handles a guard that is gone or does not answer. Nothing else would fence Postgres in time, so the
     /// agent kills it and proves it dead before it connects to another guard.
     private func lost(_ failure: GuardFailure) {
         guard !isLeaving else { return }
-        Log.error("\(failure): ending Postgres without it")
+        Log.error("\(failure): the agent terminates Postgres without the guard")
         let mute = failure == .silent ? guardEntry : nil
         link = nil
         known = nil
@@ -261,7 +261,7 @@ final class GuardKeeper {
     private func prove(_ remains: Remains, _ then: @escaping () -> Void) {
         let directory = program.dataDirectory
         let again: (String) -> Void = { [weak self] reason in
-            Log.error("Postgres is not proven dead: \(reason)")
+            Log.error("the agent can't confirm that Postgres has stopped: \(reason)")
             guard let self else { return }
             loop.after(GuardKeeper.proveEvery) { [weak self] in self?.prove(remains, then) }
         }

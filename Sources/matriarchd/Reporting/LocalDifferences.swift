@@ -74,7 +74,7 @@ struct LocalDifferences {
             // A shared setting differs after each `config set`, as it should.
             return Difference(
                 level: SharedSetting(rawValue: change.key) == nil ? .warning : .notice,
-                text: "\(change.key) = '\(change.old)' (\(place)) is not acted on: the cluster has "
+                text: "\(change.key) = '\(change.old)' (\(place)) is ignored: the cluster has "
                     + "'\(change.new)'\(Self.way(to: change.old, of: change.key))")
         }
         let isOperatorRotated = document.security?.operatorPasswordRevision ?? 0 > 0
@@ -90,12 +90,12 @@ struct LocalDifferences {
     private static func way(to wanted: String, of key: String) -> String {
         if SharedSetting(rawValue: key) != nil {
             return
-                ". The value here counts only at bootstrap, and may be removed; "
-                + "`matriarch config set` changes the cluster's"
+                ". This node's value is used only at bootstrap, and may be removed; "
+                + "`matriarch config set` changes the cluster-wide value"
         }
         let advice = [
             "primary_region":
-                ". Set that here, unless the leadership shall go to \(wanted): "
+                ". Set the cluster's value on this node, or move the primary to \(wanted) with "
                 + "`matriarch region move \(wanted)`",
             "region": " for as long as this node is primary: switch over first (`matriarch switchover`)",
         ]
@@ -116,7 +116,7 @@ struct LocalDifferences {
             ),
         ]
         return pairs.filter { $0.1 && !$0.2 }.map { key, _, _ in
-            "\(key): the password given here is not acted on: the cluster has another"
+            "\(key): the password given here is ignored, because the cluster uses a different password"
         }
     }
 

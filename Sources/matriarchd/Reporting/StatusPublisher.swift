@@ -237,8 +237,8 @@ final class StatusPublisher {
             }
             if !line.reachable {
                 let since = status.members[index].updated.map { "unreachable since \($0)" }
-                let before = line.reason.map { "; it last said: \($0)" } ?? ""
-                status.members[index].reason = (since ?? "not heard since this node started") + before
+                let before = line.reason.map { "; its last report was: \($0)" } ?? ""
+                status.members[index].reason = (since ?? "no contact since this node started") + before
             }
         }
         func dated(_ problem: Problem) -> Problem {

@@ -329,7 +329,7 @@ final class Agent {
         do {
             try states.startOver(with: StateDirectory.fresh(local.node.settings.member.id, data, origin))
         } catch {
-            Log.error("the state can't be set aside: \(error)")
+            Log.error("the state files can't be renamed: \(error)")
             Log.flush()
             _exit(1)
         }
@@ -392,10 +392,12 @@ extension Agent: PeerNetworkDelegate {
     func disconnected(_: PeerIdentity, via _: Via) {}
 
     func refused(_ reason: RefusalReason, address: String, heldBack: UInt64?) {
-        if reason.callsForAPerson { return complain(.peerRefused, "has no link with \(address): \(reason)") }
+        if reason.callsForAPerson {
+            return complain(.peerRefused, "has no connection with \(address): \(reason)")
+        }
         guard let heldBack else { return }
-        let more = heldBack > 0 ? " (and \(heldBack) others since the last such line)" : ""
-        tell(.peerRefused, .warning, "no link with \(address): \(reason)\(more)")
+        let more = heldBack > 0 ? " (and \(heldBack) more failures since the last message of this kind)" : ""
+        tell(.peerRefused, .warning, "no connection with \(address): \(reason)\(more)")
     }
 
     private func tellMisunderstood(_ peer: PeerIdentity, _ error: EnvelopeError) {
@@ -407,7 +409,8 @@ extension Agent: PeerNetworkDelegate {
 
     /// A peer tries again and again, so the alarm ends when it has not failed for a while.
     private func complain(_ kind: ProblemKind, _ text: String) {
-        let problem = Problem.alarm(kind, "it \(text)", remedy: "upgrade the older of the two")
+        let problem = Problem.alarm(
+            kind, "it \(text)", remedy: "upgrade Matriarch on the node that has the older version")
         local.node.observe(kind, problem, until: .after(.seconds(30)))
     }
 

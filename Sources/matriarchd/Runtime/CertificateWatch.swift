@@ -66,7 +66,7 @@ final class CertificateWatch {
             onEvent?(.notice, "new certificates are used from now on")
             warn()
         } catch {
-            let text = "the certificate in use stays: \(error)"
+            let text = "the new certificate can't be used, so the current one stays in use: \(error)"
             if text != failure { onEvent?(.warning, text) }
             failure = text
         }
@@ -77,7 +77,7 @@ final class CertificateWatch {
         let postgres =
             instance.replicationTLS?.isRequired == true
             ? "Postgres refuses new replication connections at once, " : ""
-        return postgres + "peers accept it for seven days more"
+        return postgres + "the other agents accept the certificate for seven days after its expiry"
     }
 
     private func warn() {

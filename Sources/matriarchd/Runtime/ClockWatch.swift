@@ -54,7 +54,7 @@ final class ClockWatch {
         switch verdict {
         case .agreed, .unknown: nil
         case .disputed: "the clock of \(node.me) disagrees with the other members' clocks"
-        case .stepped: "the clock of \(node.me) has just been set"
+        case .stepped: "the clock of \(node.me) has just been changed"
         }
     }
 
@@ -77,19 +77,19 @@ final class ClockWatch {
     }
 
     private func announce() {
-        let held = "takes no scheduled backup, expires none and gives no scheduled command"
+        let held = "does not take scheduled backups, expire backups or run scheduled commands"
         let alarm: String? =
             switch verdict {
             case .agreed, .unknown: nil
             case .disputed(let ahead, let other):
                 "is \(abs(ahead)) s \(ahead > 0 ? "ahead of" : "behind") that of \(other), and no majority "
-                    + "agrees with it: as primary it \(held)"
+                    + "agrees with it: as primary, this member \(held)"
             case .stepped(let step):
                 "was set \(step > 0 ? "forward" : "back") by \(abs(step)) s: for "
-                    + "\(ClockAgreement.settlingTime.wholeSeconds / 60) minutes it \(held)"
+                    + "\(ClockAgreement.settlingTime.wholeSeconds / 60) minutes this member \(held)"
             }
         isAlarmed = alarm != nil
-        let remedy = "set the clocks, and run chrony on each member"
+        let remedy = "correct the clocks, and run chrony on each member"
         onVerdict(alarm.map { .alarm(.clockDiffers, "its clock \($0)", remedy: remedy) })
     }
 }

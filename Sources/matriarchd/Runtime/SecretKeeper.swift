@@ -88,9 +88,9 @@ final class SecretKeeper {
         }
         do { try network.use(ring) } catch {
             // The node reports the rotation as taken, so its links must not stay with the former secret.
-            Log.error("the links can't use the cluster secret: \(error)")
+            Log.error("the cluster secret can't be used for connections between agents: \(error)")
             Log.flush()
-            fatalError("the links can't use the cluster secret")
+            fatalError("the cluster secret can't be used for connections between agents")
         }
     }
 
@@ -111,7 +111,8 @@ final class SecretKeeper {
             (stored, obstacle, writeFailure, isBusy) = (written, reason, nil, false)
             if let reason {
                 onWarning?(
-                    "\(files.configured) lacks the rotated secret (\(reason)): new members need \(files.copy)"
+                    "\(files.configured) does not contain the new secret after the rotation "
+                        + "(\(reason)): new members need \(files.copy)"
                 )
             }
             useRing()

@@ -45,7 +45,7 @@ final class SettingsCheck {
         } then: { [self] result in
             var unproven: String?
             do { found = try result.get() } catch {
-                unproven = "the agent's next start was not tried: \(error)"
+                unproven = "the check whether the agent would start again could not be run: \(error)"
             }
             isRunning = false
             if faults != node.settings.faults || unproven != node.settings.unproven {
@@ -85,7 +85,7 @@ final class SettingsCheck {
         let name = node.configuration.nodeName
         let lost = ReadinessFault(
             .settings, "its machine no longer has the address \(node.configuration.nodeAddress)",
-            remedy: "give it back, or correct node_address on \(name) and restart matriarchd there")
+            remedy: "restore the address, or correct node_address on \(name) and restart matriarchd there")
         // A restart of the node takes these without a check.
         let kept = [
             ("cluster_name", node.configuration.clusterName, node.document?.clusterName),
@@ -94,14 +94,15 @@ final class SettingsCheck {
         let changed = kept.compactMap { key, value, joined -> ReadinessFault? in
             guard let joined, joined != value else { return nil }
             return ReadinessFault(
-                .settings, "it runs with \(key) = '\(value)', and has joined with '\(joined)'",
-                remedy: "set that back on \(name), and restart matriarchd there")
+                .settings, "it runs with \(key) = '\(value)', but joined the cluster with '\(joined)'",
+                remedy: "restore the earlier value on \(name), and restart matriarchd there")
         }
         return changed + (found.hadAddress && !found.hasAddress ? [lost] : [])
             + found.problems.prefix(1).map {
                 ReadinessFault(
                     .settings, "its agent would not start again: \($0)",
-                    remedy: "correct that on \(name), where `matriarchd --check-config` lists all mistakes")
+                    remedy: "fix the error on \(name); run `matriarchd --check-config` there to "
+                        + "list all errors")
             }
     }
 

@@ -38,7 +38,12 @@ final class SessionOrders: PeerService {
                 lines.append("sessions that end: \(count) (\(SessionObstacle.listed(tally.unmovable)))")
             }
             let silent = document.members.map(\.id).filter { !answers.map(\.member).contains($0) }.map(\.name)
-            done(lines + silent.map { "the sessions through \($0) end: it does not answer, or is too old" })
+            done(
+                lines
+                    + silent.map {
+                        "the sessions through \($0) will be disconnected: that member does not answer, or "
+                            + "its release is too old"
+                    })
         }
     }
 

@@ -37,7 +37,7 @@ final class SessionWatch {
             try keys?.write() ?? SessionKeys.remove(of: instance)
         } then: { [weak self] result in
             let text = result.map { _ in String?.none }.get {
-                "the proxy lacks the keys to keep TLS sessions: \($0)"
+                "the proxy lacks the keys that it needs to keep TLS sessions open during a switchover: \($0)"
             }
             if let text, text != self?.failure { self?.tell(.certificate, .warning, text) }
             self?.failure = text

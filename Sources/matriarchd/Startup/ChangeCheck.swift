@@ -34,9 +34,10 @@ struct ChangeCheck {
         case "node_address": return addressProblem ?? deafness
         case "proxy_pooler_port" where hasData:
             return next.obstacle(to: change.key, next.proxyPoolerPort) == nil
-                ? "nothing listens there, so no client would get in: start the pooler first" : nil
+                ? "nothing listens on that port, so no client could connect: start the pooler first" : nil
         case "proxy_socket_directory":
-            return Files.isDirectory(value) ? nil : "there is no such directory: make it for the agent's user"
+            return Files.isDirectory(value)
+                ? nil : "there is no such directory: create it, owned by the user that runs matriarchd"
         case "hook_command", "pgbackrest_program":
             return access(value, X_OK) == 0 ? nil : "there is no such program: install it, with mode 0755"
         default: return nil
@@ -48,7 +49,8 @@ struct ChangeCheck {
         let answer = Resolver.addresses(of: next.nodeAddress, port: 0)
         if let failure = answer.failure { return "\(failure): `getent hosts` must show its address" }
         guard Self.isOwn(running.nodeAddress), !Self.isOwn(next.nodeAddress) else { return nil }
-        return "this machine does not have that address: add it first, or restart the node when it has"
+        return "this machine does not have that address: add the address first, or restart the node "
+            + "once the machine has it"
     }
 
     private var deafness: String? {
@@ -57,7 +59,8 @@ struct ChangeCheck {
             !SocketAddress.listening(on: "*", port: 0).contains(only), !next.peers.isEmpty,
             only.isLoopback || addresses.contains(where: { !$0.isLoopback && Self.isOwn($0.host) })
         else { return nil }
-        return "the node would listen at \(next.listenAddress) only, and the others call \(next.nodeAddress)"
+        return "the node would listen at \(next.listenAddress) only, but the other members connect to "
+            + "\(next.nodeAddress)"
     }
 
     /// Interfaces that can't be listed are no reason to refuse anything.
@@ -71,15 +74,16 @@ struct ChangeCheck {
         case "cluster_name" where change.new != document.clusterName:
             return "a cluster keeps its name: set '\(document.clusterName)'"
         case "node_kind" where change.new != document.member(MemberID(running.nodeName))?.kindName:
-            return "a member keeps its kind: `matriarch member remove` it, and let it join again"
+            return "a member keeps its kind: to change it, run `matriarch member remove` and let the "
+                + "node join again"
         case "state_directory" where !Files.isSame(change.old, change.new):
-            return "the member's state is not there: " + move
+            return "the member's state is not in that directory: " + move
         case "data_directory" where running.nodeKind == .data && !Files.isSame(change.old, change.new):
-            return "the member's data is not there: " + move
+            return "the member's data is not in that directory: " + move
         case "cluster_secret_file", "tls_ca_file":
             guard document.members.count > 1, !keepsProof else { return nil }
-            return "the other members would refuse this one. `matriarch secret rotate` changes the secret, "
-                + "and it must stay until all members have certificates"
+            return "the other members would refuse this member. Use `matriarch secret rotate` to change "
+                + "the secret, and keep the secret until all members have certificates"
         default: return nil
         }
     }

@@ -66,8 +66,8 @@ extension Configuration {
     private func ownRecord() throws -> Member {
         guard !nodeAddress.isEmpty else {
             throw StartError(
-                "node_address is not set and this machine has no address but loopback: set node_address to "
-                    + "where peers and clients reach this node")
+                "node_address is not set and this machine has only a loopback address: set node_address to "
+                    + "the address at which peers and clients reach this node")
         }
         var member = Member(
             id: MemberID(nodeName), instance: "", address: nodeAddress, postgresPort: postgresPort,
@@ -101,11 +101,11 @@ extension Configuration {
             throw StartError("\(key) = '\(file)': \(error): this user must be able to read it")
         }
         guard let text = String(validating: bytes, as: UTF8.self) else {
-            throw StartError("\(key) = '\(file)': it is not UTF-8: save the file as UTF-8")
+            throw StartError("\(key) = '\(file)': the file is not UTF-8: save the file as UTF-8")
         }
         let line = text.split(whereSeparator: \.isNewline).first.map(String.init) ?? ""
         guard !line.isEmpty else {
-            throw StartError("\(key) = '\(file)': it is empty: its first line must be the password")
+            throw StartError("\(key) = '\(file)': the file is empty: its first line must be the password")
         }
         return line
     }

@@ -16,7 +16,8 @@ extension Configuration {
         if source != nil, isLeft {
             // Otherwise a node that generated its secret at bootstrap would lock the other members out.
             Log.notice(
-                "the secret is accepted beside certificates until its file is gone: \(clusterSecretPath)")
+                "the cluster secret is still accepted in addition to certificates, until this file is "
+                    + "removed: \(clusterSecretPath)")
         }
         let found = source == nil || clusterSecretFile != nil || isLeft ? try loadSecret() : nil
         let secret = try found.map { try SecretFiles(self).secret(inPlaceOf: $0, rotated) }
@@ -38,7 +39,7 @@ extension Configuration {
     private func loadSecret() throws -> ClusterSecret {
         let path = clusterSecretPath
         if clusterSecretFile == nil, peers.isEmpty, !Files.exists(path) {
-            Log.notice("no cluster secret yet: made one", [("file", path)])
+            Log.notice("there was no cluster secret, so a new one was created", [("file", path)])
             return try ClusterSecret.create(path)
         }
         return try ClusterSecret.load(path)
@@ -56,6 +57,6 @@ extension PeerCertificate {
         guard instance.replicationTLS != nil, !isNamedByCommonName else { return }
         throw StartError(
             "tls_certificate_file: for replication_certificates its common name (CN) must be the node_name; "
-                + "Postgres looks at no other")
+                + "Postgres checks no other name in the certificate")
     }
 }

@@ -55,7 +55,9 @@ final class DiskWait: ControlServerDelegate {
             try Files.makeDirectory(configuration.runtimeDirectory, mode: 0o755)
             let path = ControlServer.socketPath(configuration.runtimeDirectory)
             control = try ControlServer(path: path, loop: loop, delegate: self)
-        } catch { Log.warning("`matriarch status` can't be answered meanwhile: \(error)") }
+        } catch {
+            Log.warning("`matriarch status` is not available while the node waits for a disk: \(error)")
+        }
         manager.tell("READY=1")
         look()
         withExtendedLifetime(signals) { loop.run() }
@@ -79,13 +81,13 @@ final class DiskWait: ControlServerDelegate {
             try worker.submit({ [disks] in disks.missing() }) { [unowned self] found in
                 isLooking = false
                 guard let found else {
-                    Log.notice("no disk is missing any more")
+                    Log.notice("all disks are mounted now")
                     return end(.beginAgain)
                 }
                 if found != missing { (missing, toldAt) = (found, nil) }
             }
             isLooking = true
-        } catch { Log.warning("the disks can't be looked at: \(error)") }
+        } catch { Log.warning("the disks can't be checked: \(error)") }
     }
 
     private var status: StatusReport {

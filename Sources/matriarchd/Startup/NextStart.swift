@@ -25,7 +25,7 @@ struct NextStart {
         let (exit, _, error) = try ChildProcess.run(path, arguments, until: deadline)
         // The binary may be of a release that does not compare, or may look in another runtime directory.
         if exit == .status(0) { return ChangeCheck(running: running, next: settings).problems }
-        if deadline.isPast { throw Failure("\(path) --check-config has not ended in time") }
+        if deadline.isPast { throw Failure("\(path) --check-config did not finish in time") }
         let prefix = "matriarchd: "
         let named = error.split(separator: "\n").filter { $0.hasPrefix(prefix) }
         if named.isEmpty { return ["\(path) --check-config: \(exit): \(error.trimmed)"] }

@@ -170,8 +170,10 @@ extension Service {
         do { try instance.checkWaitingCommits() } catch {
             let isNamed = settings.initial.mode == .quorum || settings.initial.mode == .quorumStrict
             if isNamed, !isMember, settings.bootstrapExpect != nil { throw error }
-            Log.warning("this node does not lead in a quorum mode: \(error)")
-            settings.unfitForQuorum = "\(error): install that and restart matriarchd"
+            Log.warning(
+                "this node can't be the primary with synchronous_mode = quorum or "
+                    + "quorum_strict: \(error)")
+            settings.unfitForQuorum = "\(error): install what is missing and restart matriarchd"
         }
     }
 

@@ -29,7 +29,8 @@ struct Sidecar {
         candidates.append("\(libexec)/\(program)")
         guard let found = candidates.first(where: { Files.exists($0) }) else {
             throw StartError(
-                "\(program) is not found (\(candidates.joined(separator: ", "))): install it there")
+                "\(program) is not found (\(candidates.joined(separator: ", "))): install it at one "
+                    + "of these paths")
         }
         return found
     }

@@ -30,13 +30,15 @@ extension Configuration {
                 "a cluster with existing data is bootstrapped by one node, and the others join it: "
                     + "set bootstrap_expect = 1 here, and leave it out on the others")
         }
-        guard nodeKind == .data else { throw StartError("node_kind is \(nodeKind): it holds no data") }
+        guard nodeKind == .data else {
+            throw StartError("node_kind is \(nodeKind): this kind of node holds no data")
+        }
     }
 
     func checkNeverRan() throws(StartError) {
         if let state = stateSlots.first {
             throw StartError(
-                "\(state) is there: matriarchd has run here. If this node is in no cluster, move state.a and "
+                "\(state) exists: matriarchd has run here. If this node is in no cluster, move state.a and "
                     + "state.b away")
         }
     }
@@ -50,7 +52,9 @@ extension Configuration {
     func checkLease(in state: DurableState?) throws(StartError) {
         let document = state?.hard.committed?.document
         guard let refusal = refusal(ofLease: document?.lease ?? leaseDuration) else { return }
-        let remedy = ". Take watchdog_device out until `matriarch config set` has changed the cluster's lease"
+        let remedy =
+            ". Remove the setting watchdog_device until `matriarch config set` has changed the "
+            + "cluster's lease"
         throw StartError(refusal + (document == nil ? "" : remedy))
     }
 

@@ -28,7 +28,7 @@ final class AlarmFile {
         guard let bytes = try? Files.readAll(path, limit: 1 << 20),
             var content = JSON.read(Content.self, from: bytes)
         else {
-            Log.warning("\(path) can't be read, so alarms that last are raised again")
+            Log.warning("\(path) can't be read, so alarms that are still active are raised again")
             return AlarmMemory()
         }
         content.memory.age(byMilliseconds: max(0, WallClock.now().seconds - max(0, content.written)) * 1000)

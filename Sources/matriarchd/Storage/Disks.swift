@@ -72,8 +72,8 @@ final class Disks: Sendable {
         func told(_ place: Place, _ mount: String, _ holds: String, way: String) -> Missing {
             Missing(
                 reason: "no disk is mounted at \(mount), which \(holds) \(place.use) '\(place.path)'",
-                remedy: "mount it, or a new one, and this node goes on by itself. To use the disk that is "
-                    + "there now instead, \(way)")
+                remedy: "mount that disk or a new one; this node then continues automatically. To use "
+                    + "the file system that is there now instead, \(way)")
         }
         for file in files where Files.exists(file) {
             for place in try recorded(in: file, among: places) {
@@ -85,7 +85,8 @@ final class Disks: Sendable {
             guard let mount = declared.point(holding: MountTable.resolved(place.path)),
                 !mounted.points.contains(mount)
             else { continue }
-            return told(place, mount, "by /etc/fstab holds", way: "remove its line from /etc/fstab")
+            return told(
+                place, mount, "according to /etc/fstab holds", way: "remove the mount point from /etc/fstab")
         }
         return nil
     }
@@ -148,7 +149,8 @@ final class Disks: Sendable {
             try write(entries.filter { $0.mount != nil }, table)
         } catch {
             Log.warning(
-                "this node's disks can't be recorded, so only /etc/fstab tells of a missing one: \(error)")
+                "this node's disks can't be recorded, so a missing disk is detected only if /etc/fstab "
+                    + "lists it: \(error)")
         }
         known.withLock { [places] in $0 = places }
     }
@@ -163,7 +165,8 @@ final class Disks: Sendable {
             guard let file else {
                 let directories = files.map(Files.directory(of:)).joined(separator: ", ")
                 return Log.info(
-                    "this node's disks are not recorded: none of \(directories) is writable and on another")
+                    "this node's disks are not recorded: none of \(directories) is both writable and "
+                        + "on a different disk")
             }
             try Files.replaceDurably(file, try JSON.bytes(of: entries), mode: 0o644)
         }

@@ -47,7 +47,7 @@ struct SecretFiles: Sendable {
             let found = try ClusterSecret.load(configured)
             if found == secret { return nil }
             guard found == first || retired.contains(found.keyIdentity) else {
-                return "somebody has put another secret there, which counts from the next start"
+                return "somebody has put another secret in that file, which takes effect at the next start"
             }
             try overwrite(with: secret)
             return nil
@@ -79,23 +79,26 @@ struct SecretFiles: Sendable {
             findings.append(
                 Finding(
                     .warning, "secret",
-                    "\(configured) holds a secret that was rotated: this agent uses \(copy), and a new "
-                        + "member needs that file",
-                    remedy: "there: cp \(copy) \(configured)"))
+                    "\(configured) holds an old secret that a rotation has replaced: this agent uses "
+                        + "\(copy), and a new member needs that file",
+                    remedy: "on that node, run: cp \(copy) \(configured)"))
         }
         // A member that is there speaks for itself.
         let isPrimary = document?.primaryMember?.name == node
         for member in members where security.behind.contains(MemberID(member.name)) {
-            let text = "the former secret is still accepted in the name of \(member.name)"
+            let text = "the former secret is still accepted from a node that identifies as \(member.name)"
             if member.name == node {
                 let cause =
                     member.notReady.first?.reason ?? member.reason
-                    ?? "it has not put the new keys into force yet"
-                let remedy = "mend that, and it catches up by itself; see matriarch explain \(node)"
+                    ?? "that member has not started to use the new keys yet"
+                let remedy =
+                    "fix the cause, and the member then catches up automatically; see matriarch "
+                    + "explain \(node)"
                 findings.append(Finding(.warning, "secret", "\(text): \(cause)", remedy: remedy))
             } else if isPrimary, !member.reachable {
                 let remedy =
-                    "bring it back, or if it is gone for good: matriarch member remove \(member.name)"
+                    "bring \(member.name) back, or if it is permanently lost, run: matriarch member "
+                    + "remove \(member.name)"
                 findings.append(
                     Finding(.warning, "secret", text + ", which can't be reached", remedy: remedy))
             }

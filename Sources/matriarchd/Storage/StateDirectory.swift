@@ -48,7 +48,7 @@ struct StateDirectory {
             switch error.code {
             case EROFS: "it must be writable, and its file system is mounted read-only"
             case ENOSPC, EDQUOT: "its file system is full: make room there"
-            case EIO: "look at the disk"
+            case EIO: "check the disk for faults"
             default:
                 "it must be a directory that belongs to the user that runs matriarchd "
                     + "(chown postgres: \(path))"
@@ -63,28 +63,31 @@ struct StateDirectory {
         case .empty:
             let fresh = StateDirectory.fresh(member, .none, nil)
             loaded = Loaded(durable: fresh, notices: [])
-            Log.notice("a new instance: no state in \(path) yet")
+            Log.notice("starting as a new instance: there is no state in \(path) yet")
             do { try file.store(StateDirectory.encode(fresh)) } catch {
                 throw Self.unusable("state_directory", path, error)
             }
         case .corrupt(let damage):
             throw StartError(
-                "the state in \(path) is damaged in both slots (\(damage)). It held this member's term, vote "
-                    + "and document; without it the member must not vote. Look at the disk. If another "
+                "the state in \(path) is damaged in both copies (\(damage)). It held this "
+                    + "member's term, vote "
+                    + "and cluster configuration; without it the member must not vote. Check the disk "
+                    + "for faults. If another "
                     + "member is the primary, this one can come back as a new instance that clones its data "
-                    + "again: move state.a and state.b away and start")
+                    + "again: move state.a and state.b away and start matriarchd")
         case .loaded(let bytes, _, let damaged):
             let durable = try decode(bytes)
             guard durable.member == member else {
                 throw StartError(
-                    "the state in \(path) belongs to node_name = '\(durable.member)', this node is "
+                    "the state in \(path) belongs to node_name = '\(durable.member)', but this node is "
                         + "'\(member)': set node_name = '\(durable.member)', or give this node a "
                         + "state_directory of its own"
                 )
             }
             loaded = Loaded(durable: durable, notices: [])
             if let damaged {
-                loaded.notices.append("one state slot is damaged, the other is used: \(damaged)")
+                loaded.notices.append(
+                    "one of the two state files is damaged, so the other one is used: \(damaged)")
             }
         }
         loaded.promise = readPromise()

@@ -19,10 +19,13 @@ final class RollbackHandler: PeerService {
             guard plan.verdict == .accepted, let reserve = plan.target else { return call.conclude(plan) }
             ask(reserve) { [self] trial in
                 if let why = trial.refusal {
-                    return call.fail(.refused, "\(reserve) would not serve, so nothing is changed: \(why)")
+                    return call.fail(
+                        .refused, "\(reserve) can't take over for the rollback, so nothing is changed: \(why)"
+                    )
                 }
                 if let why = trial.obstacle {
-                    return call.fail(.tryAgain, "\(reserve) could not try its start: \(why)")
+                    return call.fail(
+                        .tryAgain, "\(reserve) could not test whether its Postgres would start: \(why)")
                 }
                 if call.arguments[.dryRun] != nil { return call.conclude(plan) }
                 request(dryRun: false, for: call, call.conclude)

@@ -80,10 +80,13 @@ final class UpgradeHandler: PeerService {
             done(report)
         }
         let away = Finding(
-            .warning, "upgrade", "it is away, so it is not checked, and is cloned when it returns",
-            remedy: "install PostgreSQL \(request.major) there before it returns")
+            .warning, "upgrade",
+            "this member is unreachable, so it is not checked; it will be cloned again "
+                + "when it returns",
+            remedy: "install PostgreSQL \(request.major) on that member before it returns")
         let lost = Finding(
-            .alarm, "upgrade", "its agent does not answer", remedy: "start it, or upgrade Matriarch there")
+            .alarm, "upgrade", "its agent does not answer",
+            remedy: "start matriarchd on that member, or upgrade Matriarch there")
         for member in members {
             if unreachable.contains(where: { $0.name == member.name }) {
                 take(UpgradeReport(findings: [away]), from: member)
