@@ -27,6 +27,8 @@ public struct AgentArguments: Hashable, Sendable {
     public private(set) var path: String?
     public private(set) var flags: [SettingFlag] = []
     public private(set) var modifiers: Set<Modifier> = []
+    /// Whether `--check-config` prints JSON instead of text.
+    public private(set) var wantsJSON = false
 
     private static let actions: [(name: String, action: Action)] = [
         ("--check-config", .checkConfiguration), ("--describe-config", .describeConfiguration),
@@ -47,6 +49,10 @@ public struct AgentArguments: Hashable, Sendable {
             }
             if let modifier = Modifier(rawValue: word), takesModifiers {
                 modifiers.insert(modifier)
+                continue
+            }
+            if word == "--json", action == .checkConfiguration {
+                wantsJSON = true
                 continue
             }
             let (name, attached) = Self.split(word)
@@ -89,6 +95,7 @@ public struct AgentArguments: Hashable, Sendable {
     public static let options = [
         ("--config FILE", "the configuration file (default: \(ConfigurationSources.standardPath))"),
         ("--check-config", "validate all settings, print the resulting timeouts, and exit with 0 or 78"),
+        ("--json", "after --check-config: print the settings that need a restart of the node, as JSON"),
         ("--describe-config", "print a sample configuration file with comments"),
         ("--run-guard", "run matriarch-guard with this node's settings; used by its systemd unit"),
         ("--run-proxy", "run matriarch-proxy with this node's settings; used by its systemd unit"),

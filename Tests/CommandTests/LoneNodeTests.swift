@@ -218,7 +218,7 @@ extension BadInput {
             try lone.node.configure(["peers": "127.0.0.9, nowhere.invalid", "bootstrap_expect": "3"])
             try lone.node.start()
             let words = [
-                "found 1 of the 3 nodes", "no link to 127.0.0.9:5501: Connection refused",
+                "found 1 of the 3 nodes", "no connection to 127.0.0.9:5501: Connection refused",
                 "getent hosts nowhere.invalid",
             ]
             try lone.cluster.until("doctor names both", within: LoneNode.timeout) {

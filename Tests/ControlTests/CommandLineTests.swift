@@ -62,14 +62,17 @@ struct ArgumentParserTests {
         (["member", "remove"], "member remove: NODE is missing\nsee: matriarch member remove --help"),
         (
             ["member", "remove", "pg2", "pg3"],
-            "'pg3' is more than 'member remove' takes\nsee: matriarch member remove --help"
+            "unexpected argument 'pg3' for 'member remove'\nsee: matriarch member remove --help"
         ),
         (
             ["member", "remove", "--node", "pg2"],
             "--node: 'member remove' has no such flag\nsee: matriarch member remove --help"
         ),
-        (["status", "pg1", "pg2"], "'pg2' is more than 'status' takes\nsee: matriarch status --help"),
-        (["doctor", "--", "--json"], "'--json' is more than 'doctor' takes\nsee: matriarch doctor --help"),
+        (["status", "pg1", "pg2"], "unexpected argument 'pg2' for 'status'\nsee: matriarch status --help"),
+        (
+            ["doctor", "--", "--json"],
+            "unexpected argument '--json' for 'doctor'\nsee: matriarch doctor --help"
+        ),
         (["status", "--to", "pg2"], "--to: 'status' has no such flag\nsee: matriarch status --help"),
         (["status", "--too", "pg2"], "--too: 'status' has no such flag\nsee: matriarch status --help"),
         (["failover", "--to"], "--to: a value is missing"),
@@ -77,7 +80,7 @@ struct ArgumentParserTests {
         (["failover", "--to="], "--to: the value is empty\nsee: matriarch failover --help"),
         (["failover", "--dry-run=no"], "--dry-run: takes no value\nsee: matriarch failover --help"),
         (["status", "--json", "--json"], "--json: is given twice\nsee: matriarch status --help"),
-        (["status", "-j"], "-j: flags are written in full, such as --json"),
+        (["status", "-j"], "-j: short flags are not supported; use the long form, such as --json"),
     ])
     func whatMakesNoSenseIsExplained(arguments: [String], message: String) {
         #expect(throws: UsageError(description: message)) { try ArgumentParser.parse(arguments) }

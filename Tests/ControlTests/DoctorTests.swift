@@ -118,7 +118,9 @@ import Testing
         report.members = ["pg1", "pg2", "pg3"].map(healthy)
         for index in 0..<3 { report.members[index].version = index == 1 ? "15.17" : "15.18" }
         #expect(report.findings.map(\.subject) == ["versions"])
-        #expect(report.findings.first?.text == "PostgreSQL differs: 15.17, 15.18")
+        #expect(
+            report.findings.first?.text == "the members run different versions of PostgreSQL: 15.17, "
+                + "15.18")
     }
 
     @Test func everyFindingThatNeedsHandsSaysWhatToDo() {
@@ -163,7 +165,9 @@ import Testing
         }
         let finding = report.findings.first { $0.subject == "settings" }
         #expect(finding?.text.hasPrefix("primary_region = 'ams' on pg1, pg3 has no effect") == true)
-        #expect(finding?.remedy == "matriarch region move ams, or set 'scl' there")
+        #expect(
+            finding?.remedy == "matriarch region move ams, or set primary_region = 'scl' on those "
+                + "members")
         let status = StatusView(report: report, screen: Screen(hasColours: false, width: nil)).lines
         let text = status.joined(separator: " ")
         #expect(text.contains("primary_region = 'ams' on pg1, pg3 has no effect"))

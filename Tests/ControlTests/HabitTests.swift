@@ -72,7 +72,7 @@ import Testing
 
     private static let refusals: [(String, String)] = [
         ("-c /etc/patroni.yml list", "--config FILE"), ("-f repmgr.conf standby switchover", "--config FILE"),
-        ("list -f yaml", "use: --json"), ("list -f", "a value is missing"), ("list a b", "'b' is more than"),
+        ("list -f yaml", "use: --json"), ("list -f", "a value is missing"), ("list a b", "argument 'b'"),
         ("list --group 1", "Citus"), ("list --to pg2", "no such flag"),
         ("query -c select", "matriarch connect"),
         ("edit-config", "matriarch config set"), ("edit-config -s ttl=30", "lease_duration"),
@@ -82,9 +82,10 @@ import Testing
         ("restart --typo", "no such flag"), ("reinit", "NODE is missing"), ("flush main", "--abort"),
         ("switchover --candidate pg2 --to pg3", "is given twice"), ("switchover --candidate", "is missing"),
         ("standby promote", "matriarch failover --to"), ("standby clone -h pg1", "matriarch reinit"),
-        ("standby unregister --node-id 2", "matriarch member remove"), ("node rejoin", "none is needed"),
+        ("standby unregister --node-id 2", "matriarch member remove"),
+        ("node rejoin", "no command is needed"),
         ("standby switchover --always-promote", "loses no commit"),
-        ("standby switchover pg2", "is more than"),
+        ("standby switchover pg2", "unexpected argument"),
         ("node check --nagios", "status --check"), ("standby", "must be one of: standby switchover"),
         ("logs", "journalctl -u matriarchd"), ("version main", "matriarch status --json"),
     ]
@@ -138,10 +139,10 @@ import Testing
 
     @Test(arguments: [
         (["pg3": "pg2"], [String]()), (["pg3": "pg9"], ["replicatefrom=pg9: pg9 is not a member"]),
-        (["pg3": "pg3"], ["replicatefrom=pg3: it names the member itself"]),
+        (["pg3": "pg3"], ["replicatefrom=pg3: a member can't replicate from itself"]),
         (
             ["pg3": "pg2", "pg2": "pg1"],
-            ["replicatefrom=pg2: pg2 has such a tag too, and chains are not followed"]
+            ["replicatefrom=pg2: pg2 has a replicatefrom tag too, and chains of tags are not supported"]
         ),
     ])
     func doctorWarnsOfASourceThatIsNotFollowed(tags: [String: String], warnings: [String]) {

@@ -106,8 +106,8 @@ import Testing
         let pair = Pair(staleReports: 0, others: others)
         #expect(
             try roll(pair).filter { $0.hasPrefix("warning: ") } == [
-                "warning: pg3 is not restarted: it runs no standby (unreachable)",
-                "warning: pg4 is not restarted: it runs no standby (cloning)",
+                "warning: pg3 is not restarted: it is not running as a standby (unreachable)",
+                "warning: pg4 is not restarted: it is not running as a standby (cloning)",
             ])
         #expect(pair.wishes.count == 3)
     }
@@ -125,7 +125,8 @@ import Testing
         let pair = Pair(staleReports: 0, others: [Self.line("pg3", .starting, .none)])
         #expect(
             try roll(pair, settling: .seconds(1)) == [
-                "warning: pg3 is not restarted: it runs no standby (starting)", "Switching over from pg2",
+                "warning: pg3 is not restarted: it is not running as a standby (starting)",
+                "Switching over from pg2",
             ])
         #expect(pair.wishes == ["restart standby pg1", "failover", "restart standby pg2"])
     }

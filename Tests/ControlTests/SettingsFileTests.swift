@@ -21,8 +21,8 @@ struct SettingsFileTests {
     }
 
     @Test(arguments: [
-        ("http_port = 1", "each node has its own"), ("lease_duration = soon", "soon"),
-        ("include 'more.conf'", "is not followed"), (#"app.x = 'a\nfsync=off'"#, "line break"),
+        ("http_port = 1", "set for each node"), ("lease_duration = soon", "soon"),
+        ("include 'more.conf'", "is not supported here"), (#"app.x = 'a\nfsync=off'"#, "line break"),
         ("work_mem = 8 MB", "after the value"),
     ])
     func aMistakeIsNamedWithItsLine(_ line: String, _ words: String) {

@@ -44,9 +44,16 @@ struct SharedSettingsTests {
         ("work_mem=1MB\r\njit=off", "work_mem: the value has a line break"),
         ("lease_duration=5", "lease_duration = '5': has no unit"),
         ("lease_duration=0s", "lease_duration = '0s': "),
-        ("primary_region=ams", "primary_region: it is changed by `matriarch region move REGION`"),
-        ("operator_role=me", "operator_role: it can't be changed once the cluster was created"),
-        ("node_name=pg9", "node_name: each node has its own: set it in /etc/matriarch/matriarch.conf there"),
+        ("primary_region=ams", "primary_region: to change this setting, run `matriarch region move REGION`"),
+        (
+            "operator_role=me",
+            "operator_role: this setting can't be changed after the cluster has been created"
+        ),
+        (
+            "node_name=pg9",
+            "node_name: this is set for each node, not for the cluster: set it in "
+                + "/etc/matriarch/matriarch.conf on the node"
+        ),
     ])
     func whatMakesNoSenseIsRefusedInWords(word: String, complaint: String) {
         do throws(SettingsRefusal) {

@@ -93,7 +93,6 @@ enum MetricsPage {
 
         Add every member to your Prometheus configuration:
 
-        <!-- not typed by a test: settings of Prometheus -->
         ```yaml
         scrape_configs:
           - job_name: matriarch

@@ -54,8 +54,9 @@ enum Manual {
         }
         try #require(!found.isEmpty, "\(page).md has no block below '\(heading)'")
         return found.map {
+            // Only the path of the reader's existing data may name a version of PostgreSQL.
             $0.text.replacing("10.0.0.", with: "10.77.0.").replacing(
-                "/15/", with: "/\(SystemdCluster.postgres)/")
+                "/15/main", with: "/\(SystemdCluster.postgres)/main")
         }
     }
 }

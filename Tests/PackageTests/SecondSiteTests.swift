@@ -36,7 +36,7 @@ struct SecondSiteTests {
             expectRows(2, on: members)
             members[0].waitFor("matriarch reinit \(members[1].name)")
             expectRows(2, on: members)
-            members[0].waitFor("matriarch cluster promote 2>&1 | grep 'still takes writes'")
+            members[0].waitFor("matriarch cluster promote 2>&1 | grep 'still accepts writes'")
 
             try source.type("\(Self.psql) -c 'insert into spaced values (3)'; systemctl stop 'postgresql@*'")
             try members[1].type("matriarch cluster promote")

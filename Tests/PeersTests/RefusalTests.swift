@@ -53,7 +53,7 @@ import Testing
         old.network.send([1], to: .name("new"))
         stage.runUntil("they understand each other") { new.requests(from: "old") == [[1]] }
         #expect(newest.refused.first == .otherVersions(theirs: 1...2, ours: 3...4))
-        #expect(newest.refused.first.map { "\($0)".contains("upgrade matriarchd there") } == true)
+        #expect(newest.refused.first.map { "\($0)".contains("upgrade matriarchd on that node") } == true)
         #expect(old.refused.first == .otherVersions(theirs: 3...4, ours: 1...2))
         #expect(old.refused.first.map { "\($0)".contains("upgrade matriarchd on this node") } == true)
         #expect(old.refused.first?.callsForAPerson == true)
@@ -88,7 +88,7 @@ import Testing
         }
         #expect(one.refused.first == .otherName(expected: "pg3", found: "pg2"))
         stage.runUntil("pg2 has heard why") {
-            two.refused.contains { "\($0)".contains("I was looking for 'pg3'") }
+            two.refused.contains { "\($0)".contains("I expected 'pg3'") }
         }
     }
 
@@ -150,22 +150,26 @@ import Testing
             (message.encoded, "before its hello"),
             (Frame(version: 0, kind: .hello, payload: [1, 0, 9]).encoded, "ends within a field"),
             (Frame(version: 0, kind: .hello, payload: []).encoded, "without cluster name"),
-            (Frame(version: 7, kind: .hello, payload: [1]).encoded, "hello in version 7; only 0 is known"),
+            (
+                Frame(version: 7, kind: .hello, payload: [1]).encoded,
+                "hello in version 7; this node knows "
+                    + "only 0"
+            ),
         ]
         for (bytes, why) in early { try expectSentAway(bytes, afterHello: false, by: one, why: why) }
         let late: [([UInt8], String)] = [
             ([0, 4, 0, 1, 1, 3], "262145 bytes"), (hello("again"), "kind hello"),
             (
                 Frame(version: 2, kind: .message, payload: [1]).encoded,
-                "version 2, after its hello; agreed on were messages in version 1"
+                "version 2, after its hello; expected messages in the agreed version 1"
             ),
             (
                 Frame(version: 0, kind: .message, payload: [1]).encoded,
-                "version 0, after its hello; agreed on were messages in version 1"
+                "version 0, after its hello; expected messages in the agreed version 1"
             ),
             (
                 Frame(version: 0, kind: .refusal, payload: Array("no\u{1B}[2J".utf8)).encoded,
-                "it refused us: no[2J"
+                "that node refused the connection: no[2J"
             ),
         ]
         for (bytes, why) in late { try expectSentAway(bytes, afterHello: true, by: one, why: why) }
@@ -288,7 +292,7 @@ import Testing
         let others = try (2...4).map { try station("pg\($0)") }
         for other in others { other.network.setPeers([one.target()]) }
         stage.runUntil("the third is refused") {
-            others.flatMap(\.refused).contains { "\($0)".contains("2 incoming links already") }
+            others.flatMap(\.refused).contains { "\($0)".contains("2 incoming peer connections") }
         }
         #expect(one.network.counts.incoming == 2)
     }

@@ -120,7 +120,7 @@ private final class Transcript {
         loop.at(inSeconds(0.05)) { [loop] in loop.stop() }
         loop.run()
         #expect(
-            transcript.lines == [closed, "failed the guard is gone: the connection was lost before"])
+            transcript.lines == [closed, "failed the guard is gone: the connection had already been lost"])
     }
 
     @Test func withoutAGuardThereIsNoLink() throws {

@@ -111,7 +111,9 @@ struct TwoSlotFileTests {
             Issue.record("not corrupt")
             return
         }
-        #expect(reason == "\(a): checksum does not match, torn or damaged; \(b): only 0 bytes, torn")
+        #expect(
+            reason == "\(a): checksum does not match; the file is incompletely written or damaged; "
+                + "\(b): only 0 bytes, incompletely written")
     }
 
     @Test func aSingleDamagedSlotIsCorruptNotEmpty() throws {

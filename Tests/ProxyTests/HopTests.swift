@@ -153,10 +153,10 @@ struct HopTests {
         #expect(try refusal(through: last.address).contains("takes no new clients now"))
         let third = try Backend()
         try last.order(.directive(Hops.route(backend, proxy: third.address, member: "pg3")))
-        #expect(try refusal(through: last.address).contains("not the open primary of epoch 1"))
+        #expect(try refusal(through: last.address).contains("not the writable primary of epoch 1"))
         #expect(third.isQuiet(milliseconds: 0))
         try last.order(.directive(Hops.route(backend, proxy: nil, epoch: 2)))
-        #expect(try refusal(through: last.address).contains("not the open primary of epoch 1"))
+        #expect(try refusal(through: last.address).contains("not the writable primary of epoch 1"))
         try last.order(.hop(Hops.settings("pg3", backend)))
         #expect(try refusal(through: last.address).contains("the header is for pg2, and this is pg3"))
     }

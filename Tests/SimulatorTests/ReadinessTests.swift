@@ -111,6 +111,6 @@ struct ReadinessTests {
         cluster.run(for: .seconds(120))
         #expect(cluster.highestTerm == term)
         let told = try #require(cluster.explanation(by: standbys[0]))
-        #expect(!told.writable && told.blockages.first?.reason.contains("lets no client in") == true)
+        #expect(!told.writable && told.blockages.first?.reason.contains("refuses all client") == true)
     }
 }

@@ -177,9 +177,9 @@ import Testing
         cluster.world.ask(wish, of: cluster.machine(primary)) { lines = $0.lines }
         cluster.run(for: .seconds(1))
         #expect(!lines.isEmpty, "\(cluster.traceTail)")
-        let isWarned = lines.contains { $0.contains("commits will wait for no standby") }
+        let isWarned = lines.contains { $0.contains("commits will not wait for any standby") }
         #expect(isWarned == (elsewhere == 1), "\(lines)")
-        #expect(lines.contains { $0.contains("fewer than three members vote there") }, "\(lines)")
+        #expect(lines.contains { $0.contains("fewer than three members vote in") }, "\(lines)")
     }
 
     @Test func aRegionThatIsTooFarForTheLeaseIsRefused() throws {

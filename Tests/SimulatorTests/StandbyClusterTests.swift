@@ -66,7 +66,7 @@ import Testing
     @Test func itIsPromotedOnlyAfterACleanShutdownOfTheSource() throws {
         let cluster = created()
         let head = try following(cluster)
-        #expect(cluster.promoteCluster(at: head)?.reason?.contains("still takes writes") == true)
+        #expect(cluster.promoteCluster(at: head)?.reason?.contains("still accepts writes") == true)
         cluster.killSource()
         cluster.run(for: .seconds(30))
         #expect(cluster.promoteCluster(at: head)?.reason?.contains("may be missing") == true)
@@ -75,7 +75,7 @@ import Testing
         try following(cluster)
         shutSourceDown(cluster)
         cluster.isolate("source")
-        #expect(cluster.promoteCluster(at: head)?.reason?.contains("may still take writes") == true)
+        #expect(cluster.promoteCluster(at: head)?.reason?.contains("may still accept writes") == true)
         cluster.heal()
         #expect(cluster.promoteCluster(at: head)?.reason?.contains("may have run after") == true)
         try repeatShutdown(cluster)

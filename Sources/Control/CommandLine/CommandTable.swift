@@ -176,7 +176,7 @@ public enum CommandTable {
                 CommandFlag(.region, "REGION", help: "the same as `matriarch region move REGION`"),
                 at,
                 CommandFlag(
-                    .abort, help: "cancel a scheduled switchover, or one that has not yet stopped the primary"
+                    .abort, help: "cancel a scheduled switchover, or one that does not yet hold clients"
                 ),
                 dryRun, CommandFlag(.force, help: "promote a standby even if commits may be lost"), yes,
                 noWait,
@@ -210,7 +210,7 @@ public enum CommandTable {
 
                 If a process fails during the move, the cluster finishes or aborts the move by itself. Run the
                 same command again to continue watching its progress. You can cancel the move with
-                `matriarch failover --abort` as long as the old primary has not been stopped.
+                `matriarch failover --abort` as long as the old primary still accepts writes.
                 """,
             operand: CommandOperand(.region), flags: [target, dryRun, noWait], place: .leader),
     ]

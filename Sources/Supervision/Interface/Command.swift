@@ -88,6 +88,9 @@ public struct CommandAnswer: Hashable, Codable, Sendable {
     public var document: Version?
     /// Of a switchover's dry run: how long writes are expected to stop.
     public var downtimeSeconds: Double?
+    /// For a change of settings, the parameters whose new values need a restart of Postgres. It is nil for
+    /// other commands, and in the answers of earlier releases.
+    public var needsRestart: [String]?
 
     /// The content as it is printed.
     public var lines: [String] { content.map(\.printed) }
@@ -97,6 +100,7 @@ public struct CommandAnswer: Hashable, Codable, Sendable {
         case verdict, reason, reasonCode, target, without, document
         case content = "lines"
         case downtimeSeconds = "downtime_seconds"
+        case needsRestart = "needs_restart"
     }
 
     public init(

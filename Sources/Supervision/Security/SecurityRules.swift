@@ -10,7 +10,8 @@ extension Rule {
         { $0.nextOwnCertificates }
     ) { document, members in
         document.secure { $0.ownCertificates = members }
-        let names = members.isEmpty ? "no member" : members.map(\.name).joined(separator: ", ")
+        if members.isEmpty { return "all members use the built-in TLS certificate again" }
+        let names = members.map(\.name).joined(separator: ", ")
         return "\(names) now \(members.count > 1 ? "use" : "uses") a custom TLS certificate instead of "
             + "the built-in one"
     }

@@ -215,7 +215,10 @@ extension Node {
             let alone = holdsOtherSystem ? durability.current.members.first ?? me : me
             record(.durability, .warning, withoutStandby(alone))
         } else {
-            let first = last.mode == durability.mode ? "" : "from now on no acknowledged write is lost: "
+            let change =
+                "the synchronous mode changed from \(last.mode.rawValue) to "
+                + "\(durability.mode.rawValue): "
+            let first = last.mode == durability.mode ? "" : change
             let need = durability.current.acknowledgements
             record(.durability, .notice, "\(first)commits on \(me) wait for \(need) of the standbys \(names)")
         }

@@ -9,6 +9,13 @@ struct SettingsFileCommand: Subcommand {
         let changed: Bool
         let differences: [SettingsFile.Difference]
         let lines: [String]
+        /// Nil if the agent is of an earlier release, which does not report it.
+        let needsRestart: [String]?
+
+        private enum CodingKeys: String, CodingKey {
+            case verdict, changed, differences, lines
+            case needsRestart = "needs_restart"
+        }
     }
 
     let conversation: Conversation
@@ -33,23 +40,33 @@ struct SettingsFileCommand: Subcommand {
 
     /// The difference travels as that of `config set` and `config reset` does.
     private func submit(_ differences: [SettingsFile.Difference]) -> ExitCode {
-        if differences.isEmpty { return show([], remarks: ["The cluster has these settings already"]) }
+        if differences.isEmpty {
+            return show([], restart: [], remarks: ["The cluster has these settings already"])
+        }
         var request = invocation
         request.arguments[.file] = differences.map { $0.key + ($0.to.map { "=" + $0 } ?? "") }
             .joined(separator: "\n")
         let change = Conversation(socketPath: conversation.socketPath, invocation: request)
         guard invocation.has(.dryRun) else {
-            return ConfigCommand(conversation: change).change { show(differences, remarks: $0.lines) }
+            return ConfigCommand(conversation: change).change {
+                show(differences, restart: $0.needsRestart, remarks: $0.lines)
+            }
         }
         let (code, tried) = change.askForChange(change.agentArguments)
         guard let tried else { return code }
-        return show(differences, remarks: tried.answer.lines + ["This was a dry run: nothing was changed"])
+        return show(
+            differences, restart: tried.answer.needsRestart,
+            remarks: tried.answer.lines + ["This was a dry run: nothing was changed"])
     }
 
     @discardableResult
-    private func show(_ differences: [SettingsFile.Difference], remarks: [String]) -> ExitCode {
+    private func show(_ differences: [SettingsFile.Difference], restart: [String]?, remarks: [String])
+        -> ExitCode
+    {
         let lines = differences.map(\.text) + remarks
         return succeed(
-            Answer(changed: !differences.isEmpty, differences: differences, lines: lines), lines: lines)
+            Answer(
+                changed: !differences.isEmpty, differences: differences, lines: lines, needsRestart: restart),
+            lines: lines)
     }
 }

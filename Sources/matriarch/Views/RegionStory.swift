@@ -20,7 +20,7 @@ struct RegionStory: SwitchoverStory {
     func opening() -> [String] {
         [
             "Moving the primary role to region \(region), where \(target) becomes primary",
-            "Until the primary has stopped, `matriarch failover --abort` cancels the move",
+            "While the primary accepts writes, `matriarch failover --abort` cancels the move",
         ]
     }
 

@@ -160,6 +160,9 @@ final class SettingsHandler: PeerService {
         }
         let complete = { (answer: CommandAnswer) in
             var answer = answer
+            if answer.verdict == .accepted {
+                answer.needsRestart = isOfPostgres ? Set(trials.flatMap(\.trial.needRestart)).sorted() : []
+            }
             if answer.verdict == .accepted, isOfPostgres {
                 answer.content = SettingsHandler.qualified(answer.content, of: change, trials, silent)
                 answer.content += SettingsHandler.remarks(on: trials, silent)

@@ -55,6 +55,12 @@ enum Program {
             for problem in problems { StandardOutput.complain("matriarchd: \(problem)\n") }
             guard problems.isEmpty else { return configurationExit }
             let pending = running?.changes(to: configuration).filter { $0.change == .nodeRestart } ?? []
+            if asked.wantsJSON {
+                guard let text = try? JSON.text(of: ["needs_node_restart": pending.map(\.key)]) else {
+                    return EXIT_FAILURE
+                }
+                return output(text + "\n")
+            }
             let report = SettingsManual.report(on: configuration, notices: notices)
             return output(report + pending.map { "note: \($0)\n" }.joined())
         }

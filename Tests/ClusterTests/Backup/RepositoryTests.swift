@@ -67,7 +67,7 @@ extension RealPostgres {
             try Files.makeDirectory(closed, mode: 0o755)
             try stage.refused(["--repository", closed + "/new"], "install -d", primary.name)
             try stage.refused(["--repository", closed], "must own the directory", primary.name)
-            try stage.refused(["--repository", primary.dataDirectory + "/backups"], "may empty")
+            try stage.refused(["--repository", primary.dataDirectory + "/backups"], "may delete")
             try stage.refused(["--repository", primary.configurationPath], "not a directory")
             try disk.fill()
             try stage.refused(["--repository", disk.path], "full", primary.name)

@@ -263,7 +263,7 @@ extension RealPostgres {
             try cluster.machine.write("", to: cluster.directory + "/slow")
             let segments = try (0..<11).map { _ in try node.switchWAL() }
             try cluster.until("the alarm is raised", within: Arena.timeout) {
-                node.log().contains(#/too slow: \d+ segments wait.*event=archive-fails/#)
+                node.log().contains(#/too slow: \d+ WAL segments are waiting.*event=archive-fails/#)
             }
             #expect(try node.order("status").output.contains(#/RPO at most [4-9]\d s/#))
             #expect(try node.get("/metrics").body.contains(#/matriarch_archive_rpo_seconds\{.*\} [4-9]\d/#))

@@ -65,7 +65,7 @@ extension RealPostgres {
                 let count = try copy.value("select count(*) from orders")
                 #expect(count == "100")
             }
-            #expect(outcome.error.contains("only what the archive has"))
+            #expect(outcome.error.contains("only WAL that is already in the archive"))
             try cluster.destroy()
         }
 

@@ -136,7 +136,8 @@ extension RealPostgres {
         }
 
         private func refusals(_ stage: RestoreStage) throws {
-            try stage.expectRefusal(["--to-time", "2 days ago"], saying: "the nearest that can is '20")
+            try stage.expectRefusal(
+                ["--to-time", "2 days ago"], saying: "the nearest possible target is '20")
             try stage.expectRefusal(["--to-time", "2999-01-01 00:00"], saying: "in the future")
             try stage.expectRefusal(["--to-time", "teatime"], saying: "is not a time", status: 64)
             try stage.expectRefusal(["--latest", "--to-lsn", "0/1"], saying: "give one of", status: 64)

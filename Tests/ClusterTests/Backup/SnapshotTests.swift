@@ -90,7 +90,7 @@ extension RealPostgres {
             try node.eraseData()
             for slot in ["state.a", "state.b"] { try Files.removeDurably("\(node.stateDirectory)/\(slot)") }
             let said = try node.order("adopt", copy.directory).output
-            #expect(said.contains("if the origin still runs"), "\(said)")
+            #expect(said.contains("if the original cluster still runs"), "\(said)")
             try story.begin(story.origin, with: copy)
         }
 

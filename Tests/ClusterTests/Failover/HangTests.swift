@@ -166,7 +166,8 @@ extension RealPostgres {
             let took = Moment.current - fault
             print("a disk that hangs: another primary after \(took.seconds.rounded(toPlaces: 1)) s")
             #expect(
-                troubled.log().contains("only waits for the kernel") && !troubled.hasLogged("abdicated", 1))
+                troubled.log().contains("in the kernel and can't write")
+                    && !troubled.hasLogged("abdicated", 1))
             #expect(
                 troubled.processes.contains { $0.state == "D" },
                 "without a process in the kernel this shows nothing")

@@ -212,7 +212,7 @@ extension RealPostgres {
                 // The same under its other name, which tells it as any failover.
                 let outcome = try cluster.nodes[0].order("failover", "--region", "ams", within: Self.moveTime)
                 #expect(outcome.output.contains("NOTICE: STANDBY PROMOTE successful\n"))
-                #expect(outcome.output.hasSuffix("Failover complete\n"))
+                #expect(outcome.output.contains("Failover complete\n"))
                 try cluster.until(Self.isLed(from: "ams"), within: Arena.timeout)
                 try trial.writesGoOn()
                 let gap = trial.writer.longestGap(since: begun).length

@@ -134,7 +134,7 @@ extension RealPostgres {
                     }
                 }
                 try cluster.until(cluster.isSettled, within: Arena.timeout)
-                #expect(others[0].log().contains("could not take over: max_connections"))
+                #expect(others[0].log().contains("take over in a failover: max_connections"))
                 try trial.expectNothingLost()
             }
         }

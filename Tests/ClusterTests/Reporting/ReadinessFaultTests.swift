@@ -197,7 +197,7 @@ extension RealPostgres {
 
             try FileManager.default.removeItem(atPath: standbys[1].postgresBin + "/postgres")
             try cluster.until("a check that can't be made does not pass") {
-                try standbys[1].command("checks", "--now").output.contains("the programs are not proven")
+                try standbys[1].command("checks", "--now").output.contains("programs could not be checked")
             }
         }
 

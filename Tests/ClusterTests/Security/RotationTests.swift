@@ -31,7 +31,9 @@ extension RealPostgres {
                 try cluster.until("\(away.name) is missed") {
                     try asked.view().member(away.name)?.reachable == false
                 }
-                #expect(try asked.order("secret", "rotate", "--yes").output.contains("\(away.name) is away"))
+                #expect(
+                    try asked.order("secret", "rotate", "--yes").output.contains(
+                        "\(away.name) is unreachable"))
                 let again = try asked.command("secret", "rotate", "--dry-run")
                 #expect(again.status == 75 && again.error.contains("member remove \(away.name)"), "\(again)")
                 let told = try asked.order("password", "rotate", "replication", "--json").output

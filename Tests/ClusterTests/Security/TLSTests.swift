@@ -72,7 +72,7 @@ extension RealPostgres {
                     ]
                     try cluster.until("the command names it", within: Arena.timeout) {
                         try primary.run(words).output
-                            .contains("tls waits for \(away.name)")
+                            .contains("tls is waiting for \(away.name)")
                     }
                     try primary.order("config", "set", "maximum_lag_on_failover=\(value.count)MB")
                     try away.returnPower()

@@ -22,7 +22,7 @@ extension RealPostgres {
                 Condition("it serves") { $0.member(app.name)?.serving == true }, within: Arena.timeout)
             try expect("pg_hba.conf rejects", on: app)
             for node in cluster.nodes { #expect(try login(on: node, "127.0.0.1", 5432, "") == "in\n") }
-            #expect(try check("127.0.0.1", on: home).contains("a client of 127.0.0.1 is refused"))
+            #expect(try check("127.0.0.1", on: home).contains("a client from 127.0.0.1 is refused"))
 
             let passwords = "host all all 127.0.0.1/32 md5\nhost all all ::1/128 md5\n"
             let warnings = try set(Self.trusted + passwords, on: home)

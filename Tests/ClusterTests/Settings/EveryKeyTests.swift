@@ -27,7 +27,7 @@ extension RealPostgres {
             (.refused("keeps its name"), ["node_name": "other"]),
             (.refused("keeps its kind"), ["node_kind": "witness"]),
             (.refused("does not have that address"), ["node_address": "10.77.0.99"]),
-            (.refused("the others call"), ["listen_address": "127.0.0.1"]),
+            (.refused("members connect to"), ["listen_address": "127.0.0.1"]),
             (.refused("stop the node, move"), ["data_directory": "@/other"]),
             (.refused("stop the node, move"), ["state_directory": "@/other"]),
             (.refused("secret rotate"), ["cluster_secret_file": "@/other.secret"]),
@@ -164,7 +164,7 @@ extension RealPostgres {
                 }
                 let node = cluster.nodes[0]
                 #expect(try node.value("show port", at: node.entrance) == "6433")
-                #expect(try node.command("status", "--check").error.contains("has joined with 'herd'"))
+                #expect(try node.command("status", "--check").error.contains("the cluster with 'herd'"))
             }
         }
 

@@ -17,12 +17,14 @@ extension RealPostgres {
                 try session.run("alter system set archive_command = '/bin/true'")
                 try session.run("alter system set archive_timeout = '1h'")
                 let set = try primary.order("config", "set", "archive_command=cp %p /backup").output
-                #expect(set.contains("not in force on \(odd.name)") && !set.contains("set on all"), "\(set)")
+                #expect(
+                    set.contains("not yet in force on \(odd.name)") && !set.contains("set on all"), "\(set)")
                 let shown = try primary.order("config", "show").output
-                #expect(shown.contains("\(odd.name) has '/bin/true' by ALTER SYSTEM"), "\(shown)")
+                #expect(shown.contains("\(odd.name) has '/bin/true', set by ALTER SYSTEM"), "\(shown)")
                 let found = try primary.command("doctor").output
                 #expect(
-                    found.contains("\(odd.name), settings: archive_command is not the cluster's"), "\(found)")
+                    found.contains("\(odd.name), settings: archive_command differs from the cluster"),
+                    "\(found)")
                 #expect(found.contains("archive_timeout is not the same on all members"), "\(found)")
 
                 try session.run("alter system reset all")
@@ -48,7 +50,8 @@ extension RealPostgres {
                 }
                 let rolled = try primary.command(["restart", "--rolling"], within: .seconds(180))
                 #expect(
-                    rolled.status == 1 && rolled.error.contains("stops at \(first.name)"), "\(rolled.error)")
+                    rolled.status == 1 && rolled.error.contains("stopped at \(first.name)"), "\(rolled.error)"
+                )
                 #expect(rolled.error.contains(name) && rolled.error.contains("could not access file"))
                 #expect(untouched.allSatisfy(Processes.isAlive))
                 try cluster.until("the other setting is in force again", within: Arena.timeout) {

@@ -76,7 +76,7 @@ extension RealPostgres {
             _ = try late.value("select pg_wal_replay_resume()")
             try cluster.until("the end of the delay is foretold", within: Arena.timeout) {
                 try late.command("quorum", "force", "--dry-run").output.contains(
-                    "the delay of \(late.name) ends")
+                    "\(late.name) will stop being a delayed standby")
             }
             try late.order(
                 "quorum", "force", "--yes", "--without", cluster.nodes.map(\.name).joined(separator: ","))

@@ -87,7 +87,8 @@ extension RealPostgres {
                 #expect(
                     try first.nodes[0].command("events").output.contains("the standby cluster is promoted"))
                 #expect(try !first.nodes[0].command("doctor").output.contains("on this member only"))
-                #expect(try second.nodes[0].command("explain").output.contains("none is promoted before"))
+                #expect(
+                    try second.nodes[0].command("explain").output.contains("no member is promoted before"))
                 writer.stop()
                 #expect(try writer.count > 0 && writer.lost(readingFrom: entrances[0]).isEmpty)
                 #expect(try SteadyLoad.booksBalance(at: entrances[0]))
@@ -195,7 +196,7 @@ extension RealPostgres {
                 if losesFirst { try sites.nameSource(of: lost) }
                 try lost.nodes[0].returnPower()
                 try lost.until("it says why it is closed", within: Arena.timeout) {
-                    try lost.nodes[0].command("explain").output.contains("no primary opens here")
+                    try lost.nodes[0].command("explain").output.contains("this cluster refuses writes")
                 }
                 #expect(try !lost.nodes[0].view().writable)
                 try lost.until("it refuses clients instead of holding them", within: Arena.timeout) {
@@ -206,7 +207,7 @@ extension RealPostgres {
                 }
 
                 let told = try lost.nodes[0].demand(try sites.demotion(of: lost), within: Arena.timeout)
-                #expect("\(told)".contains("they are given up"), "\(told)")
+                #expect("\(told)".contains("those writes are discarded"), "\(told)")
                 try lost.untilFollowing()
                 try lost.untilReplayed(from: kept.nodes[0].entrance)
             }
@@ -233,7 +234,7 @@ extension RealPostgres {
                 #expect(count("cluster-demoted", at: first) == 0)
 
                 let told = try first.nodes[0].demand(try sites.demotion(of: first), within: Arena.timeout)
-                #expect("\(told)".contains("they are given up"), "\(told)")
+                #expect("\(told)".contains("those writes are discarded"), "\(told)")
                 try untilMoved(from: first, sites)
                 #expect(count("clone", at: first) == clones)
                 try second.until("the alarm ends", within: Arena.timeout) {

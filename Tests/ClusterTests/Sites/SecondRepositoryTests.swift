@@ -27,7 +27,7 @@ extension RealPostgres {
 
             let made = try cluster.primary().order(
                 "backup", "create", "--type", "diff", within: .seconds(240))
-            #expect(made.output.contains("The second repository has it"))
+            #expect(made.output.contains("In the second repository, the backup's label is"))
             #expect(try stage.everythingTold().first { $0.contains(S3Server.secret) } == nil)
             try stage.refused(["--second-repository", cluster.repository], "already")
             try stage.configure(["--second-repository", "off"])
@@ -45,7 +45,7 @@ extension RealPostgres {
             try begin()
             for _ in 1...3 { try stage.untilArchived(try stage.writeSegment()) }
             try stage.cluster.until("the outage is told", within: .seconds(180)) {
-                try primary.command("doctor").output.contains("\(place): WAL goes to the other repository")
+                try primary.command("doctor").output.contains("\(place): WAL is archived only to the other")
             }
             #expect(try primary.shows("backup_failing", 1))
             #expect(
@@ -81,7 +81,7 @@ extension RealPostgres {
             var told = [try stage.configure(["--option-file", file])]
             #expect(told[0].contains("compress-level=1") && told[0].contains("repo1-azure-key"))
             let refusals = [
-                ("archive-push-queue-max=1GB", "none may be dropped"), ("repo2-retention-full=1", "--keep"),
+                ("archive-push-queue-max=1GB", "no WAL may be dropped"), ("repo2-retention-full=1", "--keep"),
                 ("retention-archive=1", "--keep"),
                 ("repo1-azure-key=x", "--option-file"), ("compress-type", "KEY=VALUE"),
             ]

@@ -32,7 +32,7 @@ extension RealPostgres {
             try leader.order("restart", "--rolling", within: .seconds(180))
             #expect(cluster.nodes.allSatisfy { $0.log().ranges(of: "event=clone ").count == 1 })
 
-            try expectRefusal(on: leader, "still takes writes")
+            try expectRefusal(on: leader, "still accepts writes")
             try patroni.control(["pause", "--wait"])
             let machine = patroni.members[primary]
             try machine.run(machine.postgresBin + "/pg_ctl", "stop", "-D", "data")

@@ -109,7 +109,7 @@ extension RealPostgres {
             }
             if switchesOver { _ = try second.nodes[0].demand(["switchover"], within: Arena.timeout) }
             let told = try first.nodes[0].demand(try sites.demotion(of: first), within: Arena.timeout)
-            #expect("\(told)".contains("they are given up"), "\(told)")
+            #expect("\(told)".contains("those writes are discarded"), "\(told)")
             try first.untilFollowing()
             try first.untilReplayed(from: try second.primary().entrance)
             for node in first.nodes {

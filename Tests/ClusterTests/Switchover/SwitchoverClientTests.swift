@@ -15,7 +15,10 @@ extension RealPostgres {
                 let target = cluster.others(than: old)[1]
                 let marked = try Marked(old)
                 let outcome = try old.order("switchover", "--to", target.name)
-                #expect(outcome.output.hasSuffix("Failover complete\n"))
+                #expect(
+                    outcome.output.contains(
+                        "Failover complete\n\(target.name) is now the primary. "
+                            + "Writes were paused for "))
                 try cluster.until(.primary(is: target.name), within: Arena.timeout)
                 try trial.writesGoOn()
                 try cluster.until(.replica(old.name), within: Arena.timeout)

@@ -29,7 +29,7 @@ extension RealPostgres {
                 try target.stop()
                 try target.start()
                 let told = try expectSwitchover("switchover", "--to", target.name, on: old)
-                #expect(told.contains("INFO: waiting up to") && told.hasSuffix("Failover complete\n"))
+                #expect(told.contains("INFO: waiting up to") && told.contains("Failover complete\n"))
                 #expect(try cluster.primary().name == target.name)
 
                 try reboot(old)

@@ -125,7 +125,7 @@ extension RealPostgres {
             try session.run("select pg_create_physical_replication_slot('barman')")
             try node.createSubscriptions(11)
             let warned = try dryRun(on: node)
-            expect(warned, 0, "ALTER ROLE ALL sets: app.key\n", "no physical slots: barman\n")
+            expect(warned, 0, "ALTER ROLE ALL sets: app.key\n", "physical replication slots: barman\n")
             #expect(warned.output.contains("there are 11 subscriptions") == (major == "18"), "\(warned)")
         }
 
@@ -163,7 +163,7 @@ extension RealPostgres {
             expect(outcome, 0, "pg_upgrade --link took")
             #expect(!outcome.output.contains("warning"), "\(outcome)")
             try old.shell("psql -X -h \(node.address) -c 'alter role dba nologin'")
-            expect(try dryRun(on: node), 1, "the superuser that initdb made: dba")
+            expect(try dryRun(on: node), 1, "the superuser that initdb created: dba")
         }
 
         @Test("Wrong arguments are refused, a member that is down is named, and leftovers are removed")
@@ -172,7 +172,7 @@ extension RealPostgres {
                 let primary = try cluster.primary()
                 let standby = cluster.others(than: primary)[0]
                 expect(try primary.command("upgrade", "--to", "next", "--dry-run"), 64, "up to 19")
-                expect(try primary.command(NewPostgres.upgrade.dropLast()), 1, "say --yes to agree")
+                expect(try primary.command(NewPostgres.upgrade.dropLast()), 1, "pass --yes to confirm")
                 expect(try primary.command("upgrade", "finish"), 1, "has had no upgrade")
                 expect(try primary.command("upgrade", "--to", "14", "--dry-run"), 1, "name a later version")
                 expect(
@@ -190,7 +190,8 @@ extension RealPostgres {
                 let isAway = Condition("it is away") { $0.member(standby.name)?.reachable == false }
                 try cluster.until(isAway, seenBy: [primary])
                 expect(
-                    try dryRun(on: primary), 0, "on \(standby.name): it is away", "only way back is a backup")
+                    try dryRun(on: primary), 0, "on \(standby.name): it is away",
+                    "only way to roll back is to restore")
                 try cluster.machine.makeDirectory(standby.dataDirectory + ".rehearsal")
                 try standby.start()
                 try cluster.until("the next agent removes the files") { !hasLeftovers(standby) }

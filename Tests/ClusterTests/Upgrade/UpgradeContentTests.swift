@@ -75,7 +75,7 @@ extension RealPostgres {
             try cluster.untilWhole([old])
             let (node, joiner) = (old.node, cluster.spares[0])
             let rules = try node.order("access", "show").output
-            #expect(try node.upgrade().contains("the only way back is a backup"))
+            #expect(try node.upgrade().contains("the only way to roll back is to restore"))
             try cluster.until("the upgrade finishes by itself") {
                 try node.view().upgrade?.phase == "finished"
             }
@@ -157,7 +157,7 @@ extension RealPostgres {
             #expect(crowded.status == 1 && crowded.output.contains("refuses more than 10"), "\(crowded)")
             _ = try run("drop subscription feed11")
             let refused = try cluster.primary().command(NewPostgres.upgrade, within: .seconds(300))
-            #expect(refused.output.contains("have no consumer: app"), "\(refused)")
+            #expect(refused.output.contains("have no connected consumer: app"), "\(refused)")
             #expect(refused.status == 1 && refused.error.contains("\"app\" has not consumed"), "\(refused)")
             try cluster.until(.counted(2), within: Arena.timeout)
 

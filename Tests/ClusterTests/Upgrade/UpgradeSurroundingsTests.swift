@@ -93,7 +93,7 @@ extension RealPostgres {
             try node.order("config", "set", "disk_read_only_at=off")
             try expect(0, "no member found an obstacle")
             try Tool.run(["fallocate", "--length=400M", node.directory + "/disk/filler"])
-            try expect(1, "B are free: make room")
+            try expect(1, "B are free: free some disk space")
         }
     }
 }

@@ -11,7 +11,8 @@ extension RealPostgres {
         private func untilStatisticsAreGathered(in cluster: Cluster) throws {
             try cluster.until("the statistics are gathered", within: Arena.timeout * 2) {
                 let status = try cluster.primary().command("status", "--json").output
-                return !status.contains("statistics are being gathered") && !status.contains("is tried again")
+                return !status.contains("statistics are being gathered")
+                    && !status.contains("will be tried again")
             }
         }
 

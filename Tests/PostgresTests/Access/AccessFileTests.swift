@@ -68,7 +68,7 @@ import Testing
         ("host all all all md5\rhost all all all trust", "control character 13"),
         ("host all all all ldap ldapbindpasswd=a s3cret", "not NAME=VALUE"),
         ("host all all all ldapbindpasswd=s3cret", "invalid authentication method"),
-        ("host all all all ldap ldapbindpasswd=********", "is hidden"),
+        ("host all all all ldap ldapbindpasswd=********", "is masked"),
         ("host all @none all md5", "none: the file can't be read"),
         ("host all @/dev/null all md5", "holds no name"),
         ("@authcomment@", "placeholder of initdb's template"),

@@ -101,7 +101,7 @@ struct MadeUpArchive {
         #expect(catalog.gaps.count == 1)
         #expect(
             catalog.failure == "the WAL archive lacks 000000010000000000000006 to 000000010000000000000007, "
-                + "so no restore gets past 0/6000000")
+                + "so a restore can't replay beyond 0/6000000")
         archive.backUp(in: 9)
         catalog = try archive.catalog()
         #expect(catalog.failure == nil && catalog.gaps.count == 1)

@@ -65,7 +65,7 @@ import Testing
                     ("ssl = on\nssl_key_file = 'absent.key'", "\(data)/absent.key"),
                     ("logging_collector = on\nlog_directory = '/proc/absent'", "could not open log file"),
                     ("unix_socket_group = absent", "does not exist"),
-                    ("unix_socket_permissions = 0", "from Postgres' socket"),
+                    ("unix_socket_permissions = 0", "access to Postgres' socket"),
                 ]
                 for (lines, said) in faults {
                     let found = try refusal(lines)

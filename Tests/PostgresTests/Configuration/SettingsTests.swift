@@ -143,7 +143,8 @@ import Testing
                 // It is there, and no session can load it.
                 let library = PostgresSetting("session_preload_libraries", a.postgres.program("postgres"))
                 let trial = a.postgres.trial(of: [library], reset: [], isQuorum: false, within: .seconds(10))
-                #expect(trial.refusal?.hasPrefix("sessions would end with it") == true, "\(trial)")
+                #expect(
+                    trial.refusal?.hasPrefix("new sessions would fail with this setting") == true, "\(trial)")
                 var wanted = a.configuration(asPrimary: true)
                 wanted.settings = [library]
                 try a.perform(.configure(wanted))

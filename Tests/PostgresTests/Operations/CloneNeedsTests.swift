@@ -115,7 +115,9 @@ import Testing
                 let notes = try c.complete(c.cloneOrder(from: a))
                 guard hasICU, Programs.binaries.hasPrefix("/usr/lib/") else { return }
                 // The ICU of a build that brings its own C++ library can't be asked.
-                #expect(notes.contains("collation version 1.5 of ICU (database icu); it has 15"), "\(notes)")
+                #expect(
+                    notes.contains("collation version 1.5 of ICU (database icu); this machine has 15"),
+                    "\(notes)")
             }
         }
     }

@@ -128,7 +128,7 @@ import Testing
                     systemIdentifier: try #require(a.report.systemIdentifier),
                     configuration: b.configuration(asPrimary: false, timeline: 1))
                 let refused = b.attempt(.clone(plan))
-                let words = "its tablespace \(path) holds PG_\(ChosenPostgres.major)_"
+                let words = "directory \(path) on this machine already holds PG_\(ChosenPostgres.major)_"
                 #expect(refused.reason?.contains(words) == true)
                 #expect(try a.sql("select count(*) from t") == "1000")
                 let held = try Files.list(path)
@@ -166,7 +166,7 @@ import Testing
                 let file = a.postgres.data("base/1/huge")
                 try makeHuge(file)
                 let refused = b.attempt(.clone(plan))
-                #expect(refused.reason?.contains("whose disk has") == true)
+                #expect(refused.reason?.contains("the whole disk has only") == true)
                 #expect(refused.report.systemIdentifier == old)
                 // It fits the disk, but not beside the other files there.
                 try system("truncate", file) { truncate(file, off_t(disk - Clone.spareBytes - (40 << 20))) }

@@ -110,7 +110,7 @@ import Testing
                 nonisolated(unsafe) let b = split.b
                 let steps = Mutex([
                     ("left to fetch", PostgresOrder.stop(bound: .seconds(30))),
-                    ("is asked again", .startPrimary(b.configuration(asPrimary: true, timeline: 3))),
+                    ("retrying to fetch WAL", .startPrimary(b.configuration(asPrimary: true, timeline: 3))),
                 ])
                 let context = split.a.context(Cancellation()) { message in
                     guard case .progress(let text) = message, let next = steps.withLock({ $0.first }),

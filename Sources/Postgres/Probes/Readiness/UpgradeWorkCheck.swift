@@ -15,7 +15,12 @@ struct UpgradeWorkCheck {
     {
         do throws(PostgresError) {
             if let session { extensionUpdates = try findExtensionUpdates(session, at: instance) }
-        } catch { warning.log("the check for outdated extensions failed", [("error", "\(error)")]) }
+        } catch {
+            // Postgres may stop in the middle of a round.
+            if !error.isOutage {
+                warning.log("the check for outdated extensions failed", [("error", "\(error)")])
+            }
+        }
         let warnings = UpgradeNotes(instance, major: instance.version.major).remainingWork
         report.remainingWork += [extensionUpdates, warnings].compactMap { $0 }
     }
