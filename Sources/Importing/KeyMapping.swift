@@ -12,7 +12,8 @@ struct KeyMapping {
 
     static let hook =
         "The closest equivalent is hook_command, but it gets different arguments (operate/hooks.md)."
-    static let fromArchive = "Standbys stream their WAL, and read no archive but Matriarch's backup repository."
+    static let fromArchive =
+        "Standbys stream their WAL, and read no archive but Matriarch's backup repository."
     static let failoverTime =
         "A failed primary is replaced after lease_duration, which is 5 s by default "
         + "(operate/timeouts.md)."

@@ -234,7 +234,7 @@ final class Link {
             return refuse(
                 .malformed(
                     "a frame of kind \(frame.kind), version \(frame.version), after its hello; expected "
-                        + "were messages in the agreed version \(peer.version)"))
+                        + "messages in the agreed version \(peer.version)"))
         }
         owner.received(frame.payload, on: self, from: peer)
     }

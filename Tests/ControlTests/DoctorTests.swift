@@ -101,7 +101,7 @@ import Testing
     }
 
     /// The answer was a minute on its way back, which is nobody's wrong clock.
-    @Test(arguments: [(Int64(30_000), "ahead of pg1"), (-30_000, "behind pg1")])
+    @Test(arguments: [(Int64(30_000), "ahead of the clock of pg1"), (-30_000, "behind the clock of pg1")])
     func aClockThatIsOffIsNamed(_ offset: Int64, _ words: String) {
         var clock = ClockReading()
         clock.milliseconds += offset - 60_000

@@ -28,7 +28,7 @@ import Testing
 
     @Test(arguments: ["operator_password_file", "replication_password_file"])
     func anEmptyFileIsRefused(_ key: String) throws {
-        #expect(try problems(key, holding: "").first?.contains("it is empty") == true)
+        #expect(try problems(key, holding: "").first?.contains("the file is empty") == true)
         #expect(try problems(key, holding: "\n").count == 1)
         #expect(try problems(key, holding: "secret\n").isEmpty)
     }

@@ -56,7 +56,7 @@ import Testing
         func demote(_ site: World) throws -> Bool {
             let plan = try order(demotion(of: site, dryRun: true), at: site)
             try order(demotion(of: site, dryRun: false), at: site)
-            return plan.warnings.contains { $0.contains("given up") }
+            return plan.warnings.contains { $0.contains("are discarded") }
         }
 
         func promote(_ site: World, force: Bool = false) throws {
@@ -218,7 +218,7 @@ import Testing
         try sites.promote(sites.second, force: true)
         let refusal = try sites.order(
             sites.demotion(of: sites.first, dryRun: false), at: sites.first, expecting: .refused)
-        #expect(refusal.reason?.contains("given up") == true)
+        #expect(refusal.reason?.contains("are discarded") == true)
     }
 
     @Test func aSiteIsNotDemotedForItsOwnPrimaryUnderAnotherName() throws {

@@ -135,8 +135,8 @@ final class SiteOperator {
         }
         site.insist(on: .demoteCluster(source: login, dryRun: true)) { [self] plan in
             guard let plan, plan.verdict == .accepted else { return end() }
-            let words = plan.warnings.flatMap { $0.split(separator: " ") }
-            if words.contains("given") { judge[site].isLossAnnounced = true }
+            let words = plan.warnings.flatMap { $0.split { !$0.isLetter } }
+            if words.contains("discarded") { judge[site].isLossAnnounced = true }
             site.insist(on: .demoteCluster(source: login, dryRun: false)) { _ in end() }
         }
     }

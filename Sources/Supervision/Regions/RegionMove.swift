@@ -55,7 +55,7 @@ extension Node {
         else { return [] }
         let names = voters.map(\.name).joined(separator: ", ")
         let line =
-            "the votes go to \(names) in \(region); until \(me) is stopped, `matriarch failover "
+            "the votes go to \(names) in \(region); while \(me) accepts writes, `matriarch failover "
             + "--abort` undoes the move"
         var lines = [AnswerLine.plain(line)]
         if voters.count < 3 {
