@@ -121,7 +121,7 @@ extension Node {
     mutating func recordLostHold() {
         record(
             .archiveHoldLost, .alarm,
-            "\(me) has removed WAL that is not archived, because it exceeded max_slot_wal_keep_size: the "
-                + "archive will have a gap if the primary is lost now")
+            "\(me) has removed WAL that is not archived yet, because max_slot_wal_keep_size was exceeded. "
+                + "The archive will have a gap if the primary is lost now")
     }
 }

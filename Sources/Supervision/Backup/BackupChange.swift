@@ -63,7 +63,7 @@ extension Node {
 
     private mutating func recordChange(_ change: BackupChange, from document: ClusterDocument) {
         switch change {
-        case .policy(nil): record(.backup, .notice, "backups are turned off (asked by command)")
+        case .policy(nil): record(.backup, .notice, "backups were turned off (asked by command)")
         case .policy(let policy?):
             record(.backup, .notice, "backups go to \(policy.repository.location) (asked by command)")
         case .second(let repository):

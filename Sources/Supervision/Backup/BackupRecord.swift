@@ -60,7 +60,7 @@ public struct BackupRecord: Hashable, Codable, Sendable {
     public static func text(ofForeign timelines: [Timeline]) -> String {
         "a copy of the cluster has archived timeline "
             + "\(timelines.map(String.init).joined(separator: ", ")) into the repository. No promotion "
-            + "or restore uses such a timeline; start copies of the cluster with archive_mode = off"
+            + "or restore will use such a timeline. Start copies of the cluster with archive_mode = off"
     }
 }
 

@@ -90,7 +90,7 @@ extension Node {
             )
         }
         if failover.wasTransferred(to: eligible.member, within: raft.timings.lease, at: now) {
-            return .wait("the leadership was passed to \(eligible.member) a moment ago")
+            return .wait("waiting for \(eligible.member), which was asked to take over a moment ago")
         }
         return .promote(eligible.member)
     }
@@ -215,7 +215,8 @@ extension Node {
         if let final = switchover.final, final.term + 1 >= raft.term, final.term < raft.term {
             if best.timeline == final.position.timeline, best.lsn >= final.position.lsn { return nil }
             if let last, !promotion.isKnown(last), now - since < raft.timings.freezeTimeout {
-                return "\(last) stopped at \(final.position), and no other member has that WAL yet"
+                return
+                    "\(last) stopped at WAL position \(final.position), and no other member has that WAL yet"
             }
         }
         let heard = promotion.answers.contains { $0.answer.lastPrimary != nil }
@@ -246,9 +247,9 @@ extension Node {
         if let lack = lackOfSourceWAL(at: choice.position.lsn, document) { return lack }
         let lag = choice.position.lsn.behind(furthestKnown(best, document, promotion).lsn)
         guard lag > document.maximumLagOnFailover else { return nil }
-        return "\(choice.member) is \(lag.byteSize) behind the last known WAL position, more than "
-            + "maximum_lag_on_failover (\(document.maximumLagOnFailover.byteSize)): bring back a member "
-            + "that has that WAL; "
+        return "\(choice.member) is \(lag.byteSize) behind the last known WAL position, which exceeds "
+            + "maximum_lag_on_failover (\(document.maximumLagOnFailover.byteSize)). Bring back a member "
+            + "that has the missing WAL; "
             + Node.wayOut
     }
 

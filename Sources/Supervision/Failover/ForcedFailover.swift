@@ -70,7 +70,9 @@ extension Node {
         }
         let loss = knownLoss(document)
         let lines =
-            loss + ["\(target) is promoted with all the WAL that it can fetch from the reachable members"]
+            loss + [
+                "\(target) will be promoted with all the WAL that it can fetch from the reachable members"
+            ]
         guard consent != nil else { return CommandAnswer(verdict: .accepted, lines: lines, target: target) }
         if case .pull = choose(with: nil) { leadership?.promotion.giveUpPull() }
         var next = document
@@ -79,7 +81,7 @@ extension Node {
         next.overrides[next.overrides.count - 1].loss = loss
         record(
             .forcedFailover, .alarm,
-            "\(target) is promoted, forced by \(override.by): \(loss.joined(separator: "; "))")
+            "\(target) is being promoted, forced by \(override.by): \(loss.joined(separator: "; "))")
         drive(.propose(next))
         return CommandAnswer(verdict: .accepted, lines: lines, target: target)
     }
@@ -157,7 +159,8 @@ extension Node {
         lines += away.map { "\($0) is not reachable: \(lastHeard(of: $0))" }
         if let last = document.primary?.member, away.contains(last) {
             let age =
-                lastPrimaryBeaconAge.map { "in the last \(($0).milliseconds / 1000) s" } ?? "after that"
+                lastPrimaryBeaconAge.map { "in the last \(($0).milliseconds / 1000) s" }
+                ?? "since the last contact"
             lines.append(
                 "anything that \(last) wrote \(age) is unknown to \(me), and is lost unless another "
                     + "member has it"

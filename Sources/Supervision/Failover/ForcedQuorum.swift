@@ -218,10 +218,10 @@ extension Node {
         }
         if !gone.isEmpty {
             lines += [
-                "\(names(gone)) may still be running, cut off from this node: a primary among them accepts "
+                "\(names(gone)) may still be running, cut off from this node. A primary there accepts "
                     + "writes until its lease expires, or for as long as it reaches a majority of "
                     + "\(names(document.voters.all))",
-                "a member that comes back rejoins as a new member; data that only it has is set aside "
+                "a member that comes back rejoins as a new member. Data that only it has is set aside "
                     + "in <data_directory>.diverged/, up to \(Divergence.keptBytes.byteSize) of WAL",
             ]
         }
@@ -240,7 +240,7 @@ extension Node {
         else { return nil }
         let silent = document.voters.all.filter { !isReachable($0) }
         return
-            "no majority of the voters is reachable (no answer from \(names(silent))): bring them back; if "
+            "no majority of the voters is reachable (no answer from \(names(silent))). Bring them back. If "
             + "they are gone for good, `matriarch quorum force` continues without them, and first shows what "
             + "would be lost"
     }

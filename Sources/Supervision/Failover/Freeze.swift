@@ -54,7 +54,7 @@ extension Rule {
 
     static let raiseSettings = Rule(
         name: "raise-settings",
-        why: "WAL replay pauses while settings are lower than the primary's: a restart raises them.",
+        why: "WAL replay has paused because settings are lower than on the primary. A restart raises them.",
         applies: { $0.mustRaiseSettings },
         action: { .order(.stop(bound: $0.settings.stopTimeout)) })
 
@@ -178,7 +178,7 @@ extension Node {
         case .none, .cloning, .rewinding, .joining: return .noData
         case .valid: if store.data.isStray == true { return .noData }
         }
-        if mustInstall || mustUndo { return .pending("an upgrade is changing its data") }
+        if mustInstall || mustUndo { return .pending("a major upgrade is changing its data directory") }
         if holdsOtherSystem { return .noData }
         guard let guardReport = fence.report else { return .pending("the guard does not answer") }
         if guardReport.epoch != nil { return .pending("it is being fenced") }

@@ -17,7 +17,7 @@ extension Rule {
         action: { node in
             guard var document = node.document else { return .wait(nil) }
             document.pause = nil
-            return .propose(document, "the pause is over")
+            return .propose(document, "the cluster's pause has reached its time limit")
         })
 
     static let paused = Rule(
@@ -50,7 +50,7 @@ extension Node {
         let end = document.pause?.milliseconds.map { " for \($0 / 1000) s" } ?? ""
         let text =
             isPaused
-            ? "the cluster is paused\(end): no member is promoted, fencing stays on"
+            ? "the cluster is paused\(end): no member will be promoted, but fencing stays on"
             : "the cluster is no longer paused"
         record(isPaused ? .paused : .resumed, .warning, text)
     }

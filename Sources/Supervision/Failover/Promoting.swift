@@ -14,7 +14,7 @@ extension Rule {
         },
         action: { node in
             let timeline = node.leadership?.promotion.promoted?.timeline ?? 0
-            return .kill("it was promoted to timeline \(timeline), not the reserved one")
+            return .kill("it was promoted to timeline \(timeline) instead of the timeline reserved for it")
         })
 
     static let openLineage = Rule(
@@ -27,7 +27,8 @@ extension Rule {
             }
             return .propose(
                 document.opening(promoted.timeline, at: promoted.switchLSN),
-                "\(node.me) is primary on timeline \(promoted.timeline) from \(promoted.switchLSN)")
+                "\(node.me) is primary on timeline \(promoted.timeline) from \(promoted.switchLSN)"
+            )
         })
 
     static let promotionFailed = Rule(
@@ -41,7 +42,7 @@ extension Rule {
 
     static let promote = Rule(
         name: "promote",
-        why: "Replication is stopped, a timeline is reserved and the guard is armed: promotion is safe.",
+        why: "Promotion is safe now: replication has stopped, a timeline is reserved and fencing is active.",
         applies: { node in
             node.isReservedHere && node.armedEpoch == node.raft.term && node.postgres.state == .standby
                 && node.store.data.intent == node.promotionIntent

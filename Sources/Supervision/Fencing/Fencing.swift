@@ -59,7 +59,7 @@ extension Rule {
 
     static let disarmTheDead = Rule(
         name: "disarm-the-dead",
-        why: "Postgres is down and may not write in this term again, so the guard is disarmed.",
+        why: "Postgres is down and may not write again before a new election, so the guard is disarmed.",
         applies: { $0.armedEpoch != nil && !$0.isAlive && !$0.isEntitledToEpoch },
         action: { _ in .disarm })
 
@@ -90,9 +90,9 @@ extension Rule {
 
     static let killUnarmed = Rule(
         name: "kill-unarmed",
-        why: "A primary without an armed guard could not be fenced in time, so it is killed.",
+        why: "Postgres is killed if it runs as primary while the guard is not enforcing a lease.",
         applies: { $0.isAlive && $0.armedEpoch == nil && $0.postgres.state == .primary },
-        action: { _ in .kill("it runs as primary and the guard is not armed") })
+        action: { _ in .kill("it runs as primary, but the guard is not armed to fence it") })
 
     static let arm = Rule(
         name: "arm",

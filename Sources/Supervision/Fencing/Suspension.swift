@@ -71,8 +71,8 @@ extension Node {
         guard let epoch = armedEpoch, isPrimaryOnRecord, hasOpenLineage, epoch >= view.lineage?.epoch ?? .max
         else { return "\(me) is no longer the cluster's primary" }
         if Generation(of: epoch) != Generation(of: raft.term) { return "a new quorum was forced" }
-        if isStopping || jobs.foreground != nil { return "it is to be stopped" }
-        if view.isDemoting { return "the cluster is demoted" }
+        if isStopping || jobs.foreground != nil { return "it has to be stopped" }
+        if view.isDemoting { return "the cluster was demoted" }
         if switchover.isRunning { return "a switchover is under way" }
         return isHeldForUpgrade || holdsOtherSystem ? "an upgrade is under way" : nil
     }
@@ -85,7 +85,7 @@ extension Node {
     mutating func suspensionBegan() {
         writeTrail.suspended(at: now)
         if let round = jobs.archive { emit(.cancelOrder(round.id)) }
-        record(.suspended, .warning, "Postgres on \(me) is suspended: its lease was not renewed in time")
+        record(.suspended, .warning, "Postgres on \(me) was suspended: its lease was not renewed in time")
     }
 
     /// Says why the guard has killed a primary by itself.

@@ -46,7 +46,7 @@ extension Rule {
     /// (protocol: A disk that refuses).
     static let unwrittenHandover = Rule(
         name: "unwritten-handover",
-        why: "A primary that can't write its state file switches over before the next failure comes.",
+        why: "A primary that can't write its state file switches over to another member as a precaution.",
         applies: { $0.unwrittenTarget != nil },
         action: { node in
             guard let target = node.unwrittenTarget, var document = node.document else { return .wait(nil) }
@@ -85,7 +85,8 @@ extension Node {
         }
         let free = health.report?.walFreeBytes ?? 0
         let least = (health.report?.walSegmentBytes ?? 0) * HealthReport.leastSegments
-        return "\(free.byteSize) are free on its WAL disk; Postgres is not started below \(least.byteSize)"
+        return "\(free.byteSize) are free on its WAL disk; Postgres is not started until "
+            + "\(least.byteSize) are free"
     }
 
     func scarcity(_ health: HealthReport) -> String {

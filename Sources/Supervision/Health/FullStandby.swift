@@ -42,7 +42,8 @@ extension Rule {
         })
 
     static let weighClone = Rule(
-        name: "weigh-clone", why: "A standby on a full disk finds out whether the primary's data would fit.",
+        name: "weigh-clone",
+        why: "This standby's disk is full, so the agent checks whether a new clone of the primary would fit.",
         applies: { node in
             node.isStuckOnFullDisk && node.space.full.isQuestionDue(at: node.now)
                 && node.jobs.checkpoint == nil

@@ -112,7 +112,7 @@ extension Node {
 
     /// What happens to the local primary because it hangs, as text for the operator.
     var hangOutcome: String {
-        if let successor = hangSuccessor { return "it is killed and \(successor) takes over" }
+        if let successor = hangSuccessor { return "it will be killed, and \(successor) takes over" }
         if breaksLoop { return "it stays primary, because earlier failovers did not fix the problem" }
         if isPaused { return "it stays primary, because the cluster is paused" }
         if document?.durability.isQuorum != true, !settings.hangFailover {

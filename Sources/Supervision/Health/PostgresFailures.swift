@@ -40,7 +40,7 @@ extension Node {
         guard let refused = postgres.report?.refusedSettings else { return nil }
         let names = refused.names.joined(separator: " ")
         return "Postgres did not start with the new value of \(refused.names.joined(separator: ", ")) and "
-            + "runs with the previous one: \(refused.reason); set another value, or run "
+            + "runs with the previous value: \(refused.reason). Set another value, or run "
             + "`matriarch config reset \(names)`"
     }
 

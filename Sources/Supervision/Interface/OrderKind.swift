@@ -74,7 +74,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case .tendSlots: "maintaining the replication slots"
         case .fetchSlots: "copying the logical slots"
         case .checkpoint: "running a checkpoint"
-        case .prepareClients: "preparing the sessions for the stop"
+        case .prepareClients: "preparing client sessions for the shutdown"
         case .drain: "draining sessions"
         case .archive: "archiving WAL"
         case .makeRoom: "freeing disk space"

@@ -17,7 +17,7 @@ extension Node {
         if document?.durability.isQuorum == true, let why = settings.unfitForQuorum {
             record(
                 .unpromotable, .warning,
-                "\(me) is the primary now, but could not be promoted again in a later failover: \(why)")
+                "\(me) is the primary now, but it would not be eligible in a later failover: \(why)")
         }
         drive(.beat)
     }

@@ -5,7 +5,7 @@ extension Rule {
         name: "await-commit",
         why: "The leader commits one change of the cluster document at a time.",
         applies: { $0.isLeader && !$0.raft.canPropose && !$0.needsFreeze },
-        action: { _ in .wait("a change of the cluster is being committed") })
+        action: { _ in .wait("a change of the cluster's configuration is being committed") })
 
     static let resume = Rule(
         name: "resume",
@@ -26,7 +26,8 @@ extension Rule {
         })
 
     static let spentEpoch = Rule(
-        name: "spent-epoch", why: "The guard is never armed twice in one term, so a new election is needed.",
+        name: "spent-epoch",
+        why: "A primary that was stopped or fenced must win a new election before it accepts writes again.",
         applies: { node in
             node.isLeader && node.isPrimaryOnRecord && node.view.primary?.epoch == node.raft.term
                 && (node.fence.report?.highestDisarmed ?? 0) >= node.raft.term && node.armedEpoch == nil
@@ -41,7 +42,8 @@ extension Rule {
 
     static let awaitDoors = Rule(
         name: "await-doors",
-        why: "The other nodes' proxies must hold clients first, or those could read unreplicated commits.",
+        why: "Postgres starts only after the other proxies pause their clients, which could otherwise "
+            + "read unreplicated commits.",
         applies: { node in
             node.holdsPrimacy && node.postgres.state == .stopped && !node.switchover.isRunning
                 && !node.unwarnedProxies.isEmpty

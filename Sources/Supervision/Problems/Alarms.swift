@@ -145,7 +145,7 @@ struct Alarms: Sendable {
         for key in keys where !known.contains(key) && entry(key) == nil {
             guard let kind = ProblemKind(rawValue: key.kind), let member = key.member else { continue }
             let problem = Problem.alarm(
-                kind, of: member, part: key.part, "\(member) had this alarm before its agent started",
+                kind, of: member, part: key.part, "\(member) had this alarm before its agent was restarted",
                 remedy: "wait until the agent has repeated the check")
             raised.append(Raised(problem, at: now))
             (raised[raised.count - 1].isInherited, revision) = (true, revision + 1)

@@ -37,7 +37,8 @@ extension StatusReport {
             Problem.alarm(
                 .diskReadOnly, "applications' writes are refused (disk_read_only_at): \($0)",
                 remedy:
-                    "enlarge the disks. If WAL fills them, repair the archive or the slot's consumer. "
+                    "enlarge the disks. If WAL fills them, repair WAL archiving, or the consumer of the "
+                    + "replication slot that retains the WAL. "
                     + "Tables that you no longer need can be dropped with `matriarch connect`; DELETE "
                     + "frees no space")
         }
@@ -61,7 +62,7 @@ extension StatusReport {
         }
         if let sourceSummary {
             let problem = Problem.alarm(
-                .sourceFails, sourceSummary, remedy: "repair the source, or promote this cluster",
+                .sourceFails, sourceSummary, remedy: "repair the source cluster, or promote this cluster",
                 after: Self.sourceDelay)
             return source?.failure == nil && leader != nil ? problem.routine(for: nil) : problem
         }
@@ -88,7 +89,7 @@ extension StatusReport {
     private static func problems(_ prefix: String, _ backup: BackupStatus) -> [Problem] {
         let (record, test, create) = (backup.record, backup.verification, "matriarch backup create")
         let all: [(ProblemKind, cause: String?, remedy: String)] = [
-            (.archiveGap, record?.gap, "\(create), unless `matriarch backup list` shows one running"),
+            (.archiveGap, record?.gap, "\(create), unless `matriarch backup list` shows a running backup"),
             (.backupDamaged, record?.damage, "fix what `matriarch checks` reports, then: \(create)"),
             (.backupFails, record?.failure, "fix the reported error, then: \(create)"),
             (.backupOld, record?.overdue, create),

@@ -30,7 +30,9 @@ extension Node {
         add(.stateUnwritten, unwrittenReason, "make room in state_directory, or make it writable")
         add(.misconfigured, isAlive ? health.report?.advice : nil, log)
         add(.settingsRefused, settingsRefusal, "matriarch config show")
-        add(.workStalled, stalledWork(), "check the disks, the source and the repository")
+        add(
+            .workStalled, stalledWork(),
+            "check the disks, the server that is being copied from, and the backup repository")
         add(.cutOff, missedStream, "`matriarch checks \(me)` shows the error")
         if let refusal = joining.refusal {
             add(
@@ -56,7 +58,7 @@ extension Node {
         guard readiness.report != nil, !readiness.isProven(at: now), readinessPlan != nil else { return nil }
         return Problem.alarm(
             .workStalled, of: me.name, part: MemberCheck.readiness,
-            "\(me): its readiness checks do not finish",
+            "\(me): its readiness checks have not finished",
             remedy: "check \(me) for a hung disk or mount (dmesg)"
         ).routine(for: Node.idlenessDelay)
     }

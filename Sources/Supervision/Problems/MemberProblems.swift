@@ -16,7 +16,8 @@ extension StatusReport {
         let name = member.name
         var problem = Problem.alarm(
             .memberLost, of: name, "\(name) is unreachable: its machine, its agent or its network is down",
-            remedy: "on \(name): systemctl status matriarchd, and open peer_port to the members; if it is "
+            remedy: "on \(name): systemctl status matriarchd, and check that the other members can reach "
+                + "its peer_port. If \(name) is "
                 + "gone for good: matriarch member remove \(name)", after: Self.lossDelay)
         if member.plannedWork == .stop {
             problem = .alarm(
@@ -89,7 +90,8 @@ extension StatusReport {
         default: return nil
         }
         return Problem(
-            .warning, .tagUnfollowed, of: member.name, "\(member.name): replicatefrom=\(name): \(why)",
+            .warning, .tagUnfollowed, of: member.name,
+            "\(member.name): ignoring the tag replicatefrom=\(name): \(why)",
             remedy: "change tags in matriarch.conf on \(member.name), and reload matriarchd there")
     }
 }

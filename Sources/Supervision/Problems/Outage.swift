@@ -108,7 +108,7 @@ extension Node {
             if wasShutDown(former), opening.cause != .switchover {
                 "\(former) had been shut down"
             } else {
-                last == nil ? "the members were started, and found no primary" : nil
+                last == nil ? "no primary was running when the members were started" : nil
             }
         // Postgres has outlived its agent, without which the proxies may have held replies back.
         let wasUnwatched =

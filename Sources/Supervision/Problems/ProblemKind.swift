@@ -81,7 +81,7 @@ public enum ProblemKind: String, CaseIterable, Sendable {
     func ending(on subject: String) -> (kind: EventKind, text: String) {
         switch self {
         case .splitBrain: (.resolved, "\(subject) no longer sees a primary at the other site")
-        case .duplicateMachine: (.resolved, "\(subject) no longer reports a copy of a member's machine")
+        case .duplicateMachine: (.resolved, "\(subject) no longer sees a duplicate of a member's machine")
         case .noQuorum: (.resolved, "\(subject) reaches a majority of the voters again")
         case .noWrites: (.resolved, "clients can write again")
         case .memberLost, .memberStopped: (.resolved, "\(subject) is back")
@@ -94,7 +94,7 @@ public enum ProblemKind: String, CaseIterable, Sendable {
         case .stateUnwritten: (.stateWritten, "\(subject) can write its state file again")
         case .misconfigured:
             (.configuredAgain, "Postgres on \(subject) accepts its agent's connections again")
-        case .sourceFails: (.streamsAgain, "the cluster follows the source again")
+        case .sourceFails: (.streamsAgain, "the cluster follows the source cluster again")
         case .workStalled: (.workGoesOn, "work on \(subject) is no longer stalled")
         case .reindexNeeded: (.resolved, "\(subject) no longer reports indexes that must be rebuilt")
         case .memberDiffers: (.resolved, "\(subject) no longer differs from the primary")
@@ -104,8 +104,8 @@ public enum ProblemKind: String, CaseIterable, Sendable {
         case .diskSlow:
             (
                 .diskSlowOver,
-                "the WAL disk of \(subject) is no longer much slower than that of a member that "
-                    + "could take over"
+                "the WAL disk of \(subject) is no longer much slower than the disk of a "
+                    + "failover candidate"
             )
         case .clockDiffers: (.clockAgrees, "the clock of \(subject) is trusted again")
         case .archiveFails: (.archivesAgain, "WAL is archived again")

@@ -32,10 +32,11 @@ extension Node {
         return .alarm(
             .memberDiffers, of: me.name,
             difference.text(on: me.name, and: "the primary \(primary)")
-                + ", so a rewind is replaced by a full clone, and a major upgrade is refused",
+                + ". While they differ, a full clone is needed instead of pg_rewind, and a major "
+                + "upgrade is refused",
             remedy:
-                "switch over to a member that has the value you want, unless the primary has it; then run "
-                + "`matriarch reinit` for each member that still differs, one at a time",
+                "if the primary does not have the value you want, switch over to a member that has it. "
+                + "Then run `matriarch reinit` for each member that still differs, one at a time",
             after: Node.differenceDelay)
     }
 

@@ -76,7 +76,7 @@ extension Node {
     mutating func restartToRepair() {
         let reason = readiness.verdict.first { $0.restartRepairs == true }?.reason ?? ""
         readiness.repairBegan(at: now)
-        record(.restart, .notice, "Postgres on \(me) is restarted: \(reason)")
+        record(.restart, .notice, "Postgres on \(me) is being restarted: \(reason)")
         start(.stop(bound: settings.stopTimeout))
     }
 

@@ -114,7 +114,9 @@ public struct Checks: Hashable, Sendable {
     }
 
     private var replication: CheckLine {
-        if isWorkingOffDelay { return CheckLine("replication", "replays its delayed WAL before it streams") }
+        if isWorkingOffDelay {
+            return CheckLine("replication", "replaying its delayed WAL; streaming starts afterwards")
+        }
         guard let upstream else {
             let why = reason.map { ": \($0)" } ?? ""
             return CheckLine("replication", "receives no WAL from a primary\(why)", isPassing: false)

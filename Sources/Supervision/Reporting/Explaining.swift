@@ -46,12 +46,13 @@ extension Node {
                     : "\(lineage.member) was promoted \(since), which started timeline \(lineage.timeline)")
         }
         let voters = document.voters.all.map(\.name).joined(separator: ", ")
-        let left = status.leaseLeftMilliseconds.map { ", \($0 / 1000).\($0 % 1000 / 100) s are left" } ?? ""
+        let left =
+            status.leaseLeftMilliseconds.map { ", which has \($0 / 1000).\($0 % 1000 / 100) s left" } ?? ""
         reasons.append(
             document.voters.all == [primary.member]
                 ? "it is the only voter"
                 : "a majority of the voters (\(voters)) renews its lease\(left)")
-        reasons.append("no other member may lead before that lease expires")
+        reasons.append("no other member may lead before the primary's lease expires")
         let report = primary.member == me ? ownReport() : report(of: primary.member)?.report
         // A fault that bars clients is a blockage.
         return reasons + (report?.notReady ?? []).filter { $0.barsClients != true }.map(\.explained)
@@ -124,7 +125,9 @@ extension Node {
         }
         if view.followsSource { return [.init(reason: StandbySource.refusal, remedy: nil)] }
         if view.isDemoting {
-            return [.init(reason: "the cluster is demoted", remedy: Rule.awaitSource.remedy)]
+            return [
+                .init(reason: "the cluster was demoted to a standby cluster", remedy: Rule.awaitSource.remedy)
+            ]
         }
         if isPaused { return [.init(reason: "the cluster is paused", remedy: "`matriarch resume`")] }
         guard let leader = heardLeader else { return [election] + failedMembers(status) }
@@ -220,18 +223,22 @@ extension Node {
         switch outlook {
         case .goesOn(let pause):
             let wait = pause == .zero ? "" : " after \(pause.milliseconds / 1000) s"
-            loss.text = "writes continue\(wait); after that \(then)"
+            loss.text = "writes continue\(wait). After that, \(then)"
         case .takeover(let successors):
             loss.outcome = .takeover
             loss.successors = successors.map(\.name)
             let others = Array(successors.dropFirst())
-            let instead = others.isEmpty ? "" : " (\(Node.either(others)), if it has more WAL by then)"
-            let fault = readinessFault(of: successors[0]).map { ", although it is not ready (\($0.reason))" }
+            let instead =
+                others.isEmpty
+                ? "" : ". If \(Node.either(others)) has more WAL by then, that member takes over instead"
+            let fault = readinessFault(of: successors[0]).map {
+                ". \(successors[0]) is chosen although it is not ready: \($0.reason)"
+            }
             let downtime = downtime(until: successors[0], without: members)
             loss.downtimeSeconds = Double(downtime.milliseconds) / 1000
             loss.text =
-                "\(successors[0]) takes over in about \(downtime.roughly)\(instead)\(fault ?? ""), "
-                + "\(document.durability.priceOfFailover); after that \(then)"
+                "\(successors[0]) takes over in about \(downtime.roughly), and "
+                + "\(document.durability.priceOfFailover)\(fault ?? "")\(instead). After that, \(then)"
         case .stops(let reason):
             loss.outcome = .writesStop
             loss.bearsAnother = false

@@ -65,7 +65,9 @@ extension Node {
         var passed = readiness.report?.passed.map { ($0.check.rawValue, $0.text) } ?? []
         var unproven = readiness.report?.unproven.map { ($0.check.rawValue, $0.text) } ?? []
         if !readiness.isProven(at: now) {
-            (unproven, passed) = (unproven + passed.map { ($0.0, "the last result is too old") }, [])
+            (unproven, passed) = (
+                unproven + passed.map { ($0.0, "the last result of this check is too old") }, []
+            )
         }
         unproven += (readiness.found ?? []).filter(isEverybodys).map {
             ($0.check, "no other member passes this check either: \($0.reason)")

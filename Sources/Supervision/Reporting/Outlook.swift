@@ -43,7 +43,7 @@ extension Node {
     }
 
     private static let strictness =
-        "in mode quorum_strict commits wait for more synchronous standbys than would be left"
+        "too few synchronous standbys would be left for synchronous_mode = quorum_strict"
 
     private func syncMembers(beside primary: MemberID, _ isLeft: (MemberID) -> Bool) -> Int {
         document?.durability.target.members.count { $0 != primary && isLeft($0) } ?? 0

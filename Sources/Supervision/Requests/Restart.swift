@@ -28,11 +28,11 @@ extension Node {
     mutating func takeRestart(_ asker: Requests.Restart.Asker) {
         if let why = requests.restart == nil ? refusalToRestart : "it is being restarted" {
             return reply(
-                .init(verdict: .refused, reason: "\(me)'s Postgres is not restarted: \(why)"), to: asker)
+                .init(verdict: .refused, reason: "\(me)'s Postgres was not restarted: \(why)"), to: asker)
         }
         requests.restartAsked(
             by: asker, phase: isOpen || isStreaming ? .checkpointing : .readyToStop, at: now)
-        record(.restart, .notice, "Postgres on \(me) is restarted (asked by command)")
+        record(.restart, .notice, "Postgres on \(me) is being restarted (asked by command)")
     }
 
     /// Why the local Postgres must not be restarted now; nil when it may be.

@@ -62,7 +62,7 @@ extension Node {
             }
             if ended.isEmpty { return .refused("no such \(kind.rawValue) is scheduled") }
             next.scheduled.removeAll(where: ended.contains)
-            lines = ended.map { "the scheduled \($0.text) is cancelled" }
+            lines = ended.map { "the scheduled \($0.text) was cancelled" }
         case .take(let command):
             guard document.scheduled.contains(command) else {
                 return .refused("the \(command.text) is not scheduled any more")

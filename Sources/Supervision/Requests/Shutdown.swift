@@ -3,7 +3,7 @@ import Consensus
 extension Rule {
     static let stoppedWithoutGuard = Rule(
         name: "stopped-without-guard",
-        why: "A stopping node whose Postgres is down may exit although its guard does not answer.",
+        why: "Postgres is down, so the stopping agent may exit even though the guard does not answer.",
         applies: { $0.isStopping && $0.isGuardGone && $0.isPostgresGone }, action: { $0.farewell })
 
     static let stopAfterHandover = Rule(
@@ -18,7 +18,7 @@ extension Rule {
             guard node.raft.canPropose else { return .wait("a change of the cluster is being committed") }
             if document.switchover != nil {
                 document.switchover = nil
-                return .propose(document, "an unfinished switchover is cancelled")
+                return .propose(document, "an unfinished switchover was cancelled")
             }
             document.switchover = SwitchoverIntent(
                 target: target, from: node.me, term: node.raft.term, reason: "stop")

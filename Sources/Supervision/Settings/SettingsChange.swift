@@ -46,7 +46,7 @@ extension Rule {
     static let changeLease = primaryChange(
         "change-lease",
         why:
-            "A new lease_duration is applied; a shorter lease takes effect before it is committed.",
+            "lease_duration is being changed. A shorter lease takes effect before the change is committed.",
         \.nextLease
     ) { document, lease in
         (document.leaseMilliseconds, document.wantedLeaseMilliseconds) = (lease, nil)

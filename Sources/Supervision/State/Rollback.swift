@@ -39,7 +39,7 @@ extension Rule {
 
     static let rolledBack = Rule(
         name: "rolled-back",
-        why: "A member that was restored to an older state must rejoin as a new instance.",
+        why: "A member that was restored to an older state must be admitted to the cluster again.",
         remedy: Node.rollbackRemedy,
         applies: { $0.rollback.isRolledBack },
         action: { node in
@@ -110,8 +110,8 @@ extension Node {
         let names = restored.map(\.name).joined(separator: ", ")
         return .init(
             reason:
-                "\(names) can't vote: restored to an older state (other members have seen a "
-                + "newer state file for the same member)",
+                "\(names) can't vote after being restored to an older state: other members have seen a "
+                + "newer state file for the same member",
             remedy: Node.rollbackRemedy)
     }
 
@@ -152,8 +152,8 @@ extension Node {
         record(
             .rolledBack, .alarm,
             "\(sender.member) has seen version \(verdict.reached) of this member's state file, "
-                + "but this member started with version \(store.ledger.began): it was restored to an "
-                + "older state, and must not vote in that state"
+                + "but this member started with version \(store.ledger.began). This member was "
+                + "restored to an older state, and must not vote in that state"
         )
         persist()
     }

@@ -102,7 +102,7 @@ extension Node {
         if isPaused { return "the cluster is paused" }
         let able: [MemberID] = candidates + spares
         if able.isEmpty { return noCandidateReason() }
-        if able.contains(where: canLeadOn) { return "the switchover did not happen in time" }
+        if able.contains(where: canLeadOn) { return "the switchover timed out" }
         let left = document?.voters.all.filter { $0 != me && isReachable($0) }.map(\.name) ?? []
         let names = left.isEmpty ? "none" : left.joined(separator: ", ")
         return "the other voters that can be reached (\(names)) are not a majority"

@@ -23,7 +23,7 @@ extension Node {
         _ document: ClusterDocument
     ) -> CommandAnswer {
         if let region, (wanted ?? me) == me, isLed(from: region) {
-            let line = "the leadership is in \(region) already: \(me) is primary"
+            let line = "the primary \(me) is in region \(region) already"
             return CommandAnswer(verdict: .accepted, lines: [line])
         }
         let region = region ?? document.primaryRegion
@@ -72,7 +72,7 @@ extension Node {
         }
         let votes = isMoving ? moveSteps(target, document) : loanSteps(target, document).map(AnswerLine.plain)
         let rest = [
-            "hold new clients, stop Postgres on \(me)",
+            "make new clients wait, and stop Postgres on \(me)",
             "\(target) stops replication on the standbys, compares their WAL positions and is promoted"
                 + " on timeline \(document.maximumTimeline + 1)",
             "the other standbys follow \(target); \(me) comes back as a standby",
@@ -106,7 +106,7 @@ extension Node {
         guard raft.canPropose else { return .tryAgain("another change of the cluster is being committed") }
         var next = document
         next.switchover = nil
-        abandonSwitchover(because: "the switchover is aborted (asked by command)")
+        abandonSwitchover(because: "the switchover was aborted (asked by command)")
         drive(.propose(next))
         return CommandAnswer(verdict: .accepted, lines: ["\(me) stays primary"])
     }

@@ -15,12 +15,12 @@ extension Rule {
             return .propose(
                 document,
                 document.switchover.map { "the region move to \($0.target) continues" }
-                    ?? "an unfinished switchover is cancelled")
+                    ?? "an unfinished switchover was cancelled")
         })
 
     static let switchoverLostTarget = Rule(
         name: "switchover-lost-target",
-        why: "A switchover is abandoned before clients are held if its target can't take over.",
+        why: "If the target can't take over, the switchover is abandoned before clients are affected.",
         applies: { node in
             guard let run = node.switchover.run, !run.isClosed else { return false }
             return node.refusalToGoOn(with: run) != nil
@@ -71,7 +71,7 @@ extension Rule {
 
     static let switchoverClose = Rule(
         name: "switchover-close",
-        why: "During a switchover new clients are held, and open sessions may finish their work.",
+        why: "During a switchover new clients must wait, and open sessions may finish their work.",
         applies: { $0.switchover.run?.isClosed == false }, action: { _ in .closeClients })
 
     static let switchoverStop = Rule(
@@ -99,7 +99,7 @@ extension Rule {
 
     static let switchoverStopped = Rule(
         name: "switchover-stopped",
-        why: "Postgres has stopped, so this member will not write in this term again.",
+        why: "Postgres has stopped, so this member will not accept writes again before a new election.",
         applies: { $0.switchover.run?.isStopped == false && !$0.isAlive },
         action: { _ in .markSwitchoverStopped }
     )
@@ -111,7 +111,9 @@ extension Rule {
             let target = node.switchover.run?.target
             return .release(
                 to: target,
-                "\(node.me) is stopped and passes the leadership to \(target?.name ?? "the best standby")")
+                "\(node.me) has stopped Postgres and passes the leadership to "
+                    + "\(target?.name ?? "the best standby")"
+            )
         })
 
     static let startSwitchover = Rule(

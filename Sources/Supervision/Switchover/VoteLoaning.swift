@@ -19,7 +19,7 @@ extension Rule {
             guard node.hasJustPromised(target), !isMoving || Voters(voters).isMajority(node.hasJustPromised)
             else {
                 return .wait(
-                    "waiting for a fresh heartbeat from \(target), without which no leader could be elected")
+                    "waiting for a fresh heartbeat from \(target), because the election will need its vote")
             }
             document.loan = VoteLoan(
                 target: target, before: document.voters.current,
@@ -30,7 +30,7 @@ extension Rule {
 
     static let returnVote = Rule(
         name: "return-vote",
-        why: "A vote lent for a switchover stays with the new primary, or else is returned.",
+        why: "A member that was made a voter for a switchover stays a voter only if it became the primary.",
         applies: { node in
             guard node.writesAsPrimary, !node.switchover.isRunning, let document = node.document else {
                 return false
@@ -41,7 +41,7 @@ extension Rule {
             guard var document = node.document, let target = document.loan?.target else { return .wait(nil) }
             if let voters = node.votersBeforeLoan {
                 document.voters = Voters(document.voters.current, next: voters)
-                return .propose(document, "\(target) did not take over and gives the vote back")
+                return .propose(document, "\(target) did not take over, so the previous voters are restored")
             }
             document.loan = nil
             return .propose(document, "")

@@ -21,7 +21,8 @@ extension Rule {
 
     static let changeDurability = Rule(
         name: "change-durability",
-        why: "Valid standbys that stream become synchronous; standbys that are gone leave the set.",
+        why:
+            "Streaming standbys with valid data become synchronous; lost standbys stop being so.",
         applies: { node in
             node.mayChangeDurability && node.jobs.background == nil && !node.isAboutToOpen()
                 && node.document?.voters.isJoint == false
@@ -228,7 +229,7 @@ extension Node {
         "no synchronous standby answers \(primary): "
             + (document?.leastAcknowledgements == 0
                 ? "commits are not replicated synchronously, and a failover must wait for this member"
-                : "commits are blocked until one does")
+                : "commits are blocked until a standby answers")
     }
 
     /// The primary of a quorum mode has no synchronous standby.
