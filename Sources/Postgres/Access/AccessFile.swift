@@ -26,7 +26,8 @@ public struct AccessFile: Hashable, Codable, Sendable {
     private static let deepest = 10
     private static let mostFiles = 256
     private static let tooLarge =
-        "rules and maps may take at most \(AccessPolicy.mostBytes) bytes, with comments and includes"
+        "the access rules and user name maps may take at most \(AccessPolicy.mostBytes) bytes, "
+        + "counting comments and included files"
 
     /// Reads with the caller's rights. Paths in a file are relative to that file.
     public init(path: String) throws(AccessError) {
@@ -105,7 +106,7 @@ public struct AccessFile: Hashable, Codable, Sendable {
                 expanded += try expand(Array(line.fields.joined()), depth: depth + 1, at: (path, line.number))
             }
             if expanded.count == before, words.count == 1 {
-                throw AccessError(file: place.file, line: place.line, "\(path) holds no name")
+                throw AccessError(file: place.file, line: place.line, "\(path) contains no names")
             }
             if expanded.count > AccessPolicy.mostBytes { throw AccessError(file: path, Self.tooLarge) }
         }

@@ -85,13 +85,13 @@ extension PostgresInstance {
         return try matcher.query(statement).cells.map { row in
             Finding(
                 .note, "slots",
-                "the physical slot \(row[0] ?? "") is on this member only: after a failover the new "
-                    + "primary has kept no WAL for its consumer, and on this member the slot keeps WAL "
-                    + "until it is dropped",
+                "the physical slot \(row[0] ?? "") is on this member only, so after a failover the new "
+                    + "primary may lack the WAL that its consumer needs. On this member, the slot "
+                    + "keeps WAL until it is dropped",
                 remedy:
-                    "have the consumer list all members as hosts, at port \(port) with "
-                    + "target_session_attrs=primary, "
-                    + "and create its slot where it is missing (pg_receivewal --create-slot --if-not-exists)")
+                    "list all members as hosts in the consumer's connection string, at port \(port) with "
+                    + "target_session_attrs=primary. Let the consumer create its slot if it is "
+                    + "missing (pg_receivewal --create-slot --if-not-exists)")
         }
     }
 }

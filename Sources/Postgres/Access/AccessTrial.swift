@@ -55,7 +55,7 @@ extension PostgresInstance {
     }
 
     package static let poolerWarning = AccessError(
-        "for clients of the pooler the addresses in the rules have no effect, since Postgres sees the "
+        "the addresses in the rules have no effect on clients of the pooler, since Postgres sees the "
             + "pooler's address: restrict those clients in the pooler (auth_hba_file in PgBouncer)")
 
     private func warning(about rule: HBARule, _ client: ClientRules, _ own: OwnNetworks) -> AccessError? {
@@ -90,8 +90,8 @@ extension PostgresInstance {
             AccessError(
                 line: $0.line.number,
                 "\($0.method) for loopback does not apply on members without data "
-                    + "(\(members.joined(separator: ", "))): their local clients need a line with a "
-                    + "password, or one for their machine's address")
+                    + "(\(members.joined(separator: ", "))): for local clients on those members, add a "
+                    + "line with a password method, or a line for the member's own address")
         }
     }
 

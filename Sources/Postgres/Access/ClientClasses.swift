@@ -48,8 +48,9 @@ package struct ClientClasses {
             guard hbaLines.count <= Self.mostLines, size <= Self.mostBytes else {
                 throw AccessError(
                     line: rule.line.number,
-                    "a rule is repeated for each smaller network that other rules name, and that makes more "
-                        + "than \(Self.mostLines) lines or \(Self.mostBytes) bytes: write `all` as the "
+                    "the generated pg_hba.conf would have more than \(Self.mostLines) lines or "
+                        + "\(Self.mostBytes) bytes, because each rule is repeated for every smaller "
+                        + "network in other rules: write `all` as the "
                         + "address in rules that apply to all clients, or name fewer networks"
                 )
             }

@@ -11,7 +11,9 @@ package struct ClientRules {
 
     package init(rules text: String, ident: String) throws(AccessError) {
         if text.utf8.count + ident.utf8.count > AccessPolicy.mostBytes {
-            throw AccessError("rules and maps may take at most \(AccessPolicy.mostBytes) bytes together")
+            throw AccessError(
+                "access rules and user name maps may take at most \(AccessPolicy.mostBytes) bytes together"
+            )
         }
         rules = try HBARule.all(in: text)
         for rule in rules {
@@ -49,8 +51,9 @@ package struct ClientRules {
         }
         if let name = rule.hostName, name.hasPrefix(".") {
             return
-                "the hosts of the domain \"\(name)\" can't be listed, and behind a proxy Postgres can't "
-                + "look up a client's host name: write whole host names, or a network such as 10.1.0.0/16"
+                "the domain suffix \"\(name)\" is not supported, because behind a proxy Postgres can't "
+                + "look up a client's host name: write whole host names, or a network such as "
+                + "10.1.0.0/16"
         }
         if let name = rule.hostName, !Config.PeerAddress.isHost(name) {
             return "\"\(name)\" is neither a host name nor an address such as 10.1.2.3/32"

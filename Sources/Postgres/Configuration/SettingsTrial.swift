@@ -137,7 +137,7 @@ extension PostgresInstance {
 
     private func refusal(to setting: PostgresSetting) -> String? {
         if ManagedSettings(instance: self).manages(setting.name) || Self.placement.contains(setting.name) {
-            return "matriarchd sets it itself, as failover depends on it"
+            return "matriarchd manages this setting, because failover depends on it"
         }
         if setting.name == "db_user_namespace" {
             return "it changes the name of every role, so no role could log in"

@@ -21,9 +21,9 @@ package enum DataDirectory {
         let directory = instance.dataDirectory
         guard Files.isMountPoint(directory) else { return }
         throw PostgresError.refused(
-            "a disk is mounted at data_directory = '\(directory)' itself, so a clone could not "
-                + "replace the directory",
-            "set data_directory to a directory on the disk; if the member has data, first stop matriarchd "
+            "data_directory = '\(directory)' is a mount point, so a clone could not replace the directory",
+            "set data_directory to a subdirectory of the mount point; if the member has data, first stop "
+                + "matriarchd "
                 + "and move the files into that directory")
     }
 

@@ -56,7 +56,7 @@ extension PostgresInstance {
         else { return nil }
         return Failure(
             "synchronous_mode: PostgreSQL \(major).\(minor) can acknowledge writes during its startup "
-                + "that no standby has received; \(major).\(least) or newer does not"
+                + "that no standby has received. This is fixed in \(major).\(least)"
         )
     }
 

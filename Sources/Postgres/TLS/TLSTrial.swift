@@ -38,7 +38,7 @@ public struct TLSTrial: Hashable, Codable, Sendable {
         } catch { return error.description }
         if isOn {
             guard own.preventsReload else { return nil }
-            return "ssl_key_file has a passphrase, so Postgres could load no new certificate: set "
+            return "ssl_key_file has a passphrase, so Postgres could not reload a new certificate: set "
                 + "ssl_passphrase_command_supports_reload=on, or use a key without a passphrase"
         }
         return instance.replicationTLS == nil ? refusalWithoutAgents(own) : nil

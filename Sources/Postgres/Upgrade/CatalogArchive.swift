@@ -139,7 +139,9 @@ struct CatalogArchive {
         let heading = lines.first.map { String(Substring($0)) } ?? ""
         guard control.state == .shutDownInRecovery, heading == Self.heading(control) else {
             throw Impossible(
-                "its data did not stop where the primary's did (\(Self.heading(control)), not \(heading))")
+                "this standby was not shut down at the same WAL position as the primary "
+                    + "(\(Self.heading(control)), not \(heading))"
+            )
         }
         let places = try places()
         for place in places {
@@ -155,7 +157,8 @@ struct CatalogArchive {
             let words = line.split(separator: UInt8(ascii: " ")).map { String(Substring($0)) }
             guard words.count == 4, let place = places.first(where: { $0.name == words[0] }) else {
                 throw Impossible(
-                    "it has no matching directory for the primary's file '\(words.joined(separator: " "))'")
+                    "this standby has no matching directory for the primary's file "
+                        + "'\(words.joined(separator: " "))'")
             }
             let old = "\(place.old)/\(words[1])"
             if words[3] == "optional", !Files.exists(old) { continue }

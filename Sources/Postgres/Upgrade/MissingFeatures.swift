@@ -100,10 +100,9 @@ struct MissingFeatures {
             return [Finding(.warning, "subscriptions", text, remedy: raise)]
         }
         let remedy =
-            "pg_upgrade refuses more than \(limit) subscriptions. For those above this limit, stop "
-            + "writes on their publishers, let "
-            + "them catch up, and drop them; \(raise); create them again with copy_data = false; only "
-            + "then resume the writes"
+            "pg_upgrade refuses more than \(limit) subscriptions. For each subscription above this limit, "
+            + "stop writes on its publisher, let it catch up, and drop it. Then \(raise). Create "
+            + "the subscriptions again with copy_data = false, and only then resume the writes"
         return [Finding(.alarm, "subscriptions", text, remedy: remedy)]
     }
 
@@ -115,7 +114,7 @@ struct MissingFeatures {
         return [
             Finding(
                 .warning, "settings",
-                "\(place) sets \(setting), and \(name) holds half as many locks with the same value",
+                "\(place) sets \(setting), but in \(name) the same value allows only half as many locks",
                 remedy: "double the value, and restart before the upgrade")
         ]
     }

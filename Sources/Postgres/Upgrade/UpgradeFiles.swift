@@ -104,7 +104,8 @@ struct UpgradeFiles {
     func discard() throws {
         guard let stage = try record()?.stage else { return }
         guard !stage.step.barsOldData else {
-            throw PostgresError.refused("removing \(place.directory)", "pg_upgrade is not undone yet")
+            throw PostgresError.refused(
+                "removing \(place.directory)", "the changes of pg_upgrade have not been rolled back yet")
         }
         try place.endProcesses()
         let (version, previous) = (try? DataDirectory.version(instance), PreviousData(instance: instance))

@@ -37,7 +37,7 @@ struct UpgradeRefusals {
             select split_part(entry, '=', 1) from pg_db_role_setting, unnest(setconfig) entry
             where setrole = 0 and setdatabase = 0
             """,
-            .warning, "settings", "pg_upgrade loses what ALTER ROLE ALL sets",
+            .warning, "settings", "pg_upgrade loses the settings made with ALTER ROLE ALL",
             remedy: "set these parameters with `matriarch config set` first")
         let slots = try found(
             """

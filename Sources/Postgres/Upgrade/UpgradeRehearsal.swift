@@ -55,7 +55,7 @@ struct UpgradeRehearsal {
             .filter { $0 != "role \"\(source.firstRole)\" already exists" }
         guard let first = errors.first else { return [] }
         let text =
-            "the rehearsal lacks a part of the schema: \(errors.count) statements failed; the first "
+            "the upgrade rehearsal lacks a part of the schema: \(errors.count) statements failed; the first "
             + "error was: \(first)"
         return [Finding(.warning, "rehearsal", text)]
     }

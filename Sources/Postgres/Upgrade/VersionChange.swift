@@ -44,9 +44,8 @@ struct VersionChange {
     private static let citus = VersionChange(
         scope: .database, applies: { _, _ in true }, severity: .alarm, subject: "extensions",
         text:
-            "Citus would lose its metadata, because it needs its own upgrade steps on all its nodes "
-            + "before and "
-            + "after pg_upgrade, which Matriarch does not run",
+            "Citus would lose its metadata. Citus needs extra steps on all its nodes before and after "
+            + "pg_upgrade, and Matriarch does not run those steps",
         remedy: "release the cluster with `matriarch release`, upgrade it as the manual of Citus says, and "
             + "adopt it again",
         question: "select extname from pg_extension where extname = 'citus'")
@@ -85,14 +84,15 @@ struct VersionChange {
         scope: .server, applies: since(16), subject: "roles",
         text: "from PostgreSQL 16 on, CREATEROLE no longer lets these roles change the existing roles",
         remedy:
-            "if they need to change other roles, grant them those roles WITH ADMIN OPTION after the upgrade",
+            "if they need to change other roles, grant the other roles to them WITH ADMIN OPTION after "
+            + "the upgrade",
         question: "select rolname from pg_roles where rolcreaterole and not rolsuper")
 
     private static let searchPaths = VersionChange(
         scope: .database, applies: since(17), subject: "functions",
         text:
-            "from PostgreSQL 17 on, ANALYZE, REINDEX and REFRESH fail if these functions, which indexes "
-            + "or materialized views call, use names without a schema",
+            "from PostgreSQL 17 on, ANALYZE, REINDEX and REFRESH fail if a function of an index or "
+            + "materialized view uses names without a schema. Check these functions",
         remedy:
             "schema-qualify such names, or set the function's search path with ALTER FUNCTION … SET "
             + "search_path",
@@ -113,8 +113,8 @@ struct VersionChange {
 
     private static let textSearch = VersionChange(
         scope: .database, applies: since(18), subject: "text search",
-        text: "from PostgreSQL 18 on, full-text search reads text by the database's collation provider, so "
-            + "searches may miss rows in these relations",
+        text: "from PostgreSQL 18 on, full-text search uses the database's collation provider instead "
+            + "of libc, so searches may miss rows in these relations",
         remedy:
             "after the upgrade, compute stored tsvector values again, and rebuild the indexes that "
             + "`matriarch status` lists",

@@ -118,9 +118,9 @@ struct WALStorage {
             kept = try claim()
             if isMoveDue { try copy(to: path, markedBy: staging) }
         } catch {
-            return isMoveDue ? "the WAL is not moved to wal_directory: \(error)" : "\(error)"
+            return isMoveDue ? "the WAL was not moved to wal_directory: \(error)" : "\(error)"
         }
-        let message = isMoveDue ? "the WAL is moved to \(path)" + (kept.map { "; " + $0 } ?? "") : nil
+        let message = isMoveDue ? "the WAL was moved to \(path)" + (kept.map { "; " + $0 } ?? "") : nil
         try switchLink()
         try Files.removeTree(staging)
         return message

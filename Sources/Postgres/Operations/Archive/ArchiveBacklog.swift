@@ -48,7 +48,7 @@ struct ArchiveBacklog {
         }
         var parts: [String] = []
         if !missing.isEmpty {
-            parts.append("no member has \(list(missing)), which may be missing from the archive")
+            parts.append("the archive may have a gap, because no member has \(list(missing))")
         }
         if !differing.isEmpty { parts.append("the archive has different content for \(list(differing))") }
         return parts.isEmpty ? nil : parts.joined(separator: "; ") + ": take a new base backup"

@@ -19,8 +19,8 @@ struct BaseBackup {
         arguments += spaces.flatMap { ["-T", $0.mapping] } + (walStaging.map { ["--waldir", $0] } ?? [])
         if plan.isSourceDamaged {
             context.note(
-                "\(plan.source.member) has damaged pages, and no other source can be used: the clone "
-                    + "copies the damaged pages, and any old data is kept"
+                "\(plan.source.member) has damaged pages, but no other member can be cloned from. The "
+                    + "clone will contain the damaged pages; this member's old data, if any, is kept"
             )
             arguments.append("--no-verify-checksums")
         }
@@ -42,8 +42,8 @@ struct BaseBackup {
         if plan.isSourceDamaged {
             throw PostgresError.refused(
                 doing,
-                "the source has damaged pages, so the old data is not removed to make room: "
-                    + "repair the source, or enlarge the disk")
+                "the source server has damaged pages, so this member's old data is not removed to make "
+                    + "room for the clone: repair the source server, or enlarge this member's disk")
         }
         guard context.instance.version.has(.backupTargets) else { return }
         context.note(
@@ -76,7 +76,8 @@ struct BaseBackup {
             let names = files.joined(separator: ", ")
             throw Damage(
                 files: files,
-                description: "\(doing): the source has damaged pages that fail their checksum (\(names))")
+                description: "\(doing): the source server has damaged pages that fail their checksum "
+                    + "(\(names))")
         }
     }
 }

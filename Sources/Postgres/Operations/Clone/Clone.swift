@@ -22,7 +22,8 @@ struct Clone {
             let directory = instance.dataDirectory
             throw PostgresError.refused(
                 doing,
-                "\(directory) holds adopted data from which no cluster was bootstrapped: move it away")
+                "\(directory) holds data from an adoption that did not create a cluster: move the "
+                    + "directory away")
         }
         // Nobody else may start Postgres in the old directory, or change it, meanwhile.
         if Files.isDirectory(instance.dataDirectory) {
@@ -79,7 +80,9 @@ struct Clone {
         try installer.install(spaces, version, isForeign: isForeign)
         guard !isSaved, previous.exists else { return }
         try previous.keep(because: "its diverged WAL could not be saved")
-        context.note("\(instance.previousDirectory) may hold diverged writes, and stays until you remove it")
+        context.note(
+            "\(instance.previousDirectory) may hold writes that the primary does not have, and stays "
+                + "until you remove it")
     }
 
     private func copy(_ spaces: [Tablespace], by restorer: RepositoryClone?) throws {
@@ -146,8 +149,9 @@ struct Clone {
         let fetched = try LinkedSettings(source: session, backup: instance.unfinishedDirectory).fetch()
         guard areLinks, !fetched.isEmpty, DataDirectory.isAbsent(instance) else { return }
         context.note(
-            "these files are symbolic links on \(plan.source.member) but plain copies here, and go stale "
-                + "until you create the links: \(fetched.joined(separator: ", "))")
+            "these files are symbolic links on \(plan.source.member) but plain copies on this member. The "
+                + "copies are not updated, so create the links here "
+                + "too: \(fetched.joined(separator: ", "))")
     }
 
     /// A base backup has the permissions of its source, and backup tools here may read as the group.
@@ -196,8 +200,8 @@ struct Clone {
             guard let held = try Tablespace.contents(space.path, version: version).first else { continue }
             throw PostgresError.refused(
                 doing,
-                "the tablespace directory \(space.path) on this machine already holds \(held), which no "
-                    + "data directory of this node links to: move it away if no other server uses it"
+                "the tablespace directory \(space.path) on this machine already holds \(held). No data "
+                    + "directory of this node links to it: move it away if no other server uses it"
             )
         }
     }
@@ -241,11 +245,13 @@ struct Clone {
         let session = try plan.source.replicationSession(from: instance, until: .after(.seconds(15)))
         let row = try session.command("IDENTIFY_SYSTEM", until: .after(.seconds(15))).first ?? []
         guard let text = row.first, let system = text.flatMap({ UInt64($0) }) else {
-            throw PostgresError.refused(doing, "the source reports no system identifier")
+            throw PostgresError.refused(doing, "the source server reports no system identifier")
         }
         guard system == plan.systemIdentifier else {
             throw PostgresError.refused(
-                doing, "the source has system identifier \(system), this cluster has \(plan.systemIdentifier)"
+                doing,
+                "the source server has system identifier \(system), but this cluster "
+                    + "has \(plan.systemIdentifier)"
             )
         }
         let theirs = String(session.version.major)
@@ -253,7 +259,7 @@ struct Clone {
         guard theirs == ours else {
             throw PostgresError.refused(
                 doing,
-                "the source runs Postgres \(theirs), the binaries in \(instance.binDirectory) are "
+                "the source server runs Postgres \(theirs), but the binaries in \(instance.binDirectory) are "
                     + "version \(ours)"
             )
         }

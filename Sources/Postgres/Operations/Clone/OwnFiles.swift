@@ -35,7 +35,7 @@ struct OwnFiles {
         }
         let kept = aside.isEmpty ? "" : ". The previous files are kept as \(aside.joined(separator: ", "))"
         return [
-            "the clone uses the source's configuration files, because this member's own configuration "
+            "the clone uses the source server's configuration files, because this member's own configuration "
                 + "can't be used: \(reason)\(kept)"
         ]
     }

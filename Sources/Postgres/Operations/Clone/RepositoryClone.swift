@@ -76,7 +76,8 @@ struct RepositoryClone {
                 throw BackupError("tablespaces were created or dropped since backup \(backup.label)")
             }
             let how = isDelta ? ": only the files that differ" : ""
-            context.note("backup \(backup.label) is restored from \(backup.policy.repository.location)\(how)")
+            context.note(
+                "backup \(backup.label) is being restored from \(backup.policy.repository.location)\(how)")
             try copyFiles(reader.tool, spaces, isDelta: isDelta)
             try checkProperties()
             // pgBackRest flushes only the files that it writes.

@@ -25,7 +25,7 @@ struct Roles {
                 credentials.adminRole, attributes(of: credentials, session), superuser: true, session)
         {
             context.note(
-                "the role \(credentials.adminRole) was changed by hand: the role is repaired and may "
+                "the role \(credentials.adminRole) was changed by hand: the role was repaired and may "
                     + "log in as superuser again"
             )
             session = try context.openSession()
@@ -58,7 +58,11 @@ struct Roles {
             let question = "select rolreplication from pg_roles where rolname = $1"
             guard try session.query(question, [role], until: context.deadline).value == "t" else { return }
             try grantRewind(session, role)
-        } catch { context.note("the former source can't be rewound as \(role), only cloned: \(error)") }
+        } catch {
+            context.note(
+                "the former source cluster can't be rewound using the role \(role), and would have to be "
+                    + "cloned: \(error)")
+        }
     }
 
     /// Repairs the agents' roles between two configurations.
@@ -159,7 +163,7 @@ struct Roles {
             try alter(session, "alter role %I password %L", [role, verifier])
             if !wasOthers, context.verified.hasWorked(found) {
                 context.note(
-                    "the password of \(role) was changed by hand: the cluster's password is restored")
+                    "the password of \(role) was changed by hand: the cluster's password was restored")
             }
         }
         // The verifier is read before the password is tried, so that a later change is seen the next time.

@@ -79,8 +79,8 @@ struct TLSInstaller {
         }
         if !isLoaded {
             let problem =
-                "Postgres has not loaded its new TLS files: the server log has the reason before \"SSL "
-                + "configuration was not reloaded\""
+                "Postgres has not loaded its new TLS files: see the reason in the server log, just before "
+                + "\"SSL configuration was not reloaded\""
             if Files.exists(files.awaited) { throw PostgresError.refused("configuring Postgres", problem) }
             context.note(problem)
         }

@@ -74,6 +74,6 @@ struct DiskSurvey {
             where bytes > 2 * segment order by bytes desc limit 1
             """, [ArchiveSlot.name], until: context.deadline
         ).first
-        return row.map { "\($0[1] ?? "?") MB are held for \($0[0] ?? "?")" }
+        return row.map { "\($0[1] ?? "?") MB of WAL are held for \($0[0] ?? "?")" }
     }
 }

@@ -84,7 +84,7 @@ struct Rewind {
         let control = try ControlData.read(instance)
         guard control.systemIdentifier == plan.systemIdentifier else {
             throw Impossible(
-                "\(doing): the local data has another system identifier, \(control.systemIdentifier)")
+                "\(doing): the local data has a different system identifier, \(control.systemIdentifier)")
         }
         guard control.state == .shutDown || control.state == .shutDownInRecovery else {
             throw PostgresError.refused(doing, "the local Postgres was not shut down cleanly")
@@ -105,14 +105,14 @@ struct Rewind {
         // No beacon tells of the checkpoint of another site, and a failure would end in a clone.
         while plan.source.isBorrowed, timeline < plan.source.timeline {
             try context.cancellation.check(doing)
-            context.tell(.progress("waiting for the source's first checkpoint on its timeline"))
+            context.tell(.progress("waiting for the primary's first checkpoint on its new timeline"))
             Deadline.pause(.seconds(1))
             timeline = try checkpointTimeline(session)
         }
         guard timeline == plan.source.timeline else {
             throw PostgresError.refused(
                 doing,
-                "the source's last checkpoint is on timeline \(timeline), not \(plan.source.timeline) yet")
+                "the primary's last checkpoint is on timeline \(timeline), not \(plan.source.timeline) yet")
         }
     }
 
@@ -126,7 +126,7 @@ struct Rewind {
             ).first ?? []
         guard row.count == 3, row[0] == String(plan.systemIdentifier), row[2] == "f",
             let timeline = row[1].flatMap({ Timeline($0) })
-        else { throw PostgresError.refused(doing, "the source is not the primary of this cluster") }
+        else { throw PostgresError.refused(doing, "the source server is not the primary of this cluster") }
         return timeline
     }
 
@@ -136,7 +136,7 @@ struct Rewind {
         do { try session.stream(question, until: context.cancellation) { _ in } } catch let error
             as PostgresError
         {
-            throw PostgresError.refused(doing, "not all files of the source can be read: \(error.message)")
+            throw PostgresError.refused(doing, "some files on the primary can't be read: \(error.message)")
         }
     }
 
@@ -158,7 +158,7 @@ struct Rewind {
                 guard let missing = WALNames.segment(name, segmentBytes: fetcher.segmentBytes),
                     missing.number < fork.lsn.bytes / fetcher.segmentBytes
                 else { throw Impossible("\(doing): the local WAL segment \(name) was removed") }
-                context.note("\(name) is fetched from another member to rewind")
+                context.note("fetching \(name) from another member, because the rewind needs it")
                 try fetcher.fetch([name])
             }
         }

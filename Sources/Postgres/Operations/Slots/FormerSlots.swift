@@ -65,7 +65,7 @@ package struct FormerSlots {
             _ = try session.query("select pg_drop_replication_slot($1)", [slot], until: context.deadline)
             let why =
                 hasJoined ? "its standby is a member now" : "the WAL that the slot retained has been removed"
-            context.note("the previous HA manager's replication slot \(slot) is dropped: \(why)")
+            context.note("the previous HA manager's replication slot \(slot) was dropped: \(why)")
         }
     }
 

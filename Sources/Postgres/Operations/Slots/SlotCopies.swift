@@ -35,7 +35,7 @@ package struct SlotCopies {
         for name in obsolete { try dropSlotCopy(session, name) }
         if !obsolete.isEmpty {
             context.note(
-                "copies of logical slots that are not needed any more are dropped: \(Self.list(obsolete))")
+                "dropped the copies of logical slots that are not needed any more: \(Self.list(obsolete))")
         }
         let failure = advance(care.advance)
         if care.renewsFeedback { try SlotSettings(context: context).renewFeedback(session) }

@@ -52,7 +52,7 @@ struct SlotLoading {
     /// A copy that cannot be prepared is reported and left out: the standby is needed more than the slot.
     func prepareSlotCopies() throws {
         do { try loadFetchedSlots() } catch {
-            context.note("copies of logical slots are not loaded: \(error)")
+            context.note("this standby could not load its copies of the primary's logical slots: \(error)")
         }
         try SlotFiles(instance: instance).discardFetched()
         do { try assignFailoverCopies() } catch {
@@ -78,7 +78,7 @@ struct SlotLoading {
             }
         }
         if !reasons.isEmpty {
-            context.note("not all copies of logical slots are loaded: \(Self.brief(reasons))")
+            context.note("some copies of the primary's logical slots were not loaded: \(Self.brief(reasons))")
         }
         if admitted.isEmpty { return }
         try record.write()

@@ -44,7 +44,7 @@ struct SlotPromotion {
     private func drop(_ names: [String], _ session: Connection, _ reason: String) throws {
         for name in names { try SlotCopies(context: context).dropSlotCopy(session, name) }
         if !names.isEmpty {
-            context.note("the logical slots \(SlotCopies.list(names)) are dropped: \(reason)")
+            context.note("the logical slots \(SlotCopies.list(names)) were dropped: \(reason)")
         }
     }
 

@@ -67,7 +67,7 @@ final class SourcePortWatch: Sendable {
         state.withLock { state in
             guard let primary, primary != state.host else { return }
             (state.host, state.isLoginDue) = (primary, true)
-            state.port.lapse = "\(primary) has become the source's primary"
+            state.port.lapse = "\(primary) has become the source cluster's primary"
         }
         if primary == nil { checkGap() }
         return state.withLock { $0.port }
@@ -77,7 +77,7 @@ final class SourcePortWatch: Sendable {
 
     private func checkGap() {
         guard state.withLock({ $0.knownUntil.isPast }) else { return }
-        lapse("the port of the source's primary was not monitored for more than a second")
+        lapse("monitoring of the source cluster's primary was interrupted for more than a second")
     }
 
     private func noteKnown() { state.withLock { $0.knownUntil = Deadline.after(Self.longestGap) } }
@@ -123,7 +123,9 @@ final class SourcePortWatch: Sendable {
                 }
             } catch {
                 local = nil
-                state.withLock { $0.port.lapse = "the source's primary could not be monitored: \(error)" }
+                state.withLock {
+                    $0.port.lapse = "the source cluster's primary could not be monitored: \(error)"
+                }
                 let isRefused = (error as? PostgresError)?.state?.isAuthorization == true
                 Deadline.pause(.milliseconds(isRefused ? 500 : 100))
             }
@@ -160,7 +162,7 @@ final class SourcePortWatch: Sendable {
             wasDown = wasDown || answer == .refused
             Deadline.pause(Self.interval)
         }
-        lapse("this member did not monitor the source's primary all the time")
+        lapse("this member did not monitor the source cluster's primary continuously")
         return true
     }
 
@@ -189,7 +191,7 @@ final class SourcePortWatch: Sendable {
             if session.wait(for: Int16(POLLIN), until: .after(Self.interval)) { break }
             noteKnown()
             if let stream { return (address, stream.receiver) }
-            if isOver { lapse("this cluster's leader was not streaming from the source's primary") }
+            if isOver { lapse("this cluster's leader was not streaming from the source cluster's primary") }
         }
         return (address, nil)
     }

@@ -64,7 +64,7 @@ struct SourceSlot {
             _ = try session.command("DROP_REPLICATION_SLOT \(name)", until: deadline)
             _ = try make(on: session)
             Log.notice(
-                "the invalidated replication slot on the source is created again",
+                "recreating the invalidated replication slot on the source cluster",
                 [("host", "\(host.server.host)")])
         }
     }
@@ -93,14 +93,14 @@ struct SourceSlot {
             if isThere {
                 _ = try host.session.command("DROP_REPLICATION_SLOT \(name)", until: deadline)
                 Log.notice(
-                    "the replication slot on a former primary of the source is dropped",
+                    "dropped this cluster's replication slot on a former primary of the source cluster",
                     [("host", "\(host.server.host)")]
                 )
             }
         } catch {
             guard error.state?.code == Self.isMissing else {
                 return Log.warning(
-                    "the replication slot on a standby of the source can't be dropped",
+                    "the replication slot on a standby of the source cluster can't be dropped",
                     [("error", "\(error)")])
             }
         }

@@ -128,7 +128,7 @@ struct SurveySource {
         }
         for (_, _, server) in answers
         where server.systemIdentifier != plan.systemIdentifier ?? server.systemIdentifier {
-            view.doubts.append("\(server.host) has run with another system identifier")
+            view.doubts.append("\(server.host) has reported a system identifier that is not this cluster's")
             view.blindness = view.blindness ?? view.doubts.last
         }
         func rank(_ server: SourceView.Server) -> (Int, Int, Timeline, LSN) {
@@ -239,6 +239,6 @@ struct SurveySource {
         return
             "its database \(other[0] ?? "") sorts text with version \(other[1] ?? "") of the C library, "
             + "but this machine has \(ours), so indexes would be wrong here: use the same operating "
-            + "system as the source"
+            + "system as the source cluster"
     }
 }

@@ -19,7 +19,7 @@ struct CompareWAL {
         let answer = try SurveySource.ask(upstream, from: context.instance)
         guard answer.server.systemIdentifier == system else {
             throw PostgresError.refused(
-                "comparing WAL with \(upstream.address)", "it has another system identifier")
+                "comparing WAL with \(upstream.address)", "that server has a different system identifier")
         }
         return try run(
             with: answer, history: try answer.session.timelineHistory(of: answer.server.position.timeline))

@@ -38,7 +38,8 @@ struct FetchWAL {
             return
         }
         context.note(
-            "WAL that the primary has removed is fetched from the backup repository", ifNewAbout: "archive")
+            "fetching WAL from the backup repository, because the primary has already removed "
+                + "it", ifNewAbout: "archive")
         if try context.gate.retryQuickly() { try postmaster.signal(SIGHUP) }
         let goesOn = try Deadline.poll(for: Self.replayTimeout, every: .milliseconds(50)) {
             try context.cancellation.check(doing)

@@ -15,7 +15,10 @@ struct Promote {
         let doing = "promoting to timeline \(plan.timeline)"
         let state = try context.guardEndpoint.state()
         guard state.epoch != nil else {
-            throw PostgresError.refused(doing, "the guard is not armed, so this member may not run a primary")
+            throw PostgresError.refused(
+                doing,
+                "the guard (the process that fences Postgres) is not armed, so this member may not "
+                    + "run a primary")
         }
         // A promotion can stall for one of Postgres' pauses between its attempts to get WAL.
         if try context.gate.retryQuickly() { try Postmaster.find(context.instance)?.signal(SIGHUP) }
@@ -32,7 +35,7 @@ struct Promote {
         guard report.state == .standby, let end = report.settled else {
             throw PostgresError.refused(
                 doing,
-                "Postgres is not a frozen standby, that is, one that receives no more WAL (state: "
+                "Postgres must be a standby that has stopped receiving WAL, but is not (state: "
                     + "\(report.state.rawValue))"
             )
         }

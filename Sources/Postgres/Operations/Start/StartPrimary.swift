@@ -16,7 +16,9 @@ struct StartPrimary {
         }
         guard state.epoch != nil else {
             throw PostgresError.refused(
-                "starting the primary", "the guard is not armed, so this member may not run a primary")
+                "starting the primary",
+                "the guard (the process that fences Postgres) is not armed, so "
+                    + "this member may not run a primary")
         }
         try context.requireNoOtherPostmaster("starting the primary")
         try DataDirectory.checkForStart(instance)

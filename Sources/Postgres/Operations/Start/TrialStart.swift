@@ -12,7 +12,8 @@ struct TrialStart {
 
     /// The time for replay to reach the record at which it fails.
     private static let trialTimeout = Duration.seconds(30)
-    private static let unknownReason = "a trial start gave no error message: see the server log"
+    private static let unknownReason =
+        "a second start to find the cause gave no error message: see the server log"
     private static let serverLogLimit = 4 << 20
     /// Each line begins with the kind of its process.
     private static let logging = PrivateServer.messages + [("log_line_prefix", "%b: ")]

@@ -119,7 +119,8 @@ struct Stragglers {
         hurried[sender.pid] = now
         send(SIGTERM, to: sender)
         return
-            "the replication client of \(role) confirms no WAL: its walsender is terminated, so that "
+            "the replication client of \(role) does not confirm the WAL sent to it: its walsender is "
+            + "terminated, so that "
             + "Postgres can stop"
     }
 

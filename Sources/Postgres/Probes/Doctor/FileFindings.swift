@@ -126,8 +126,8 @@ private struct FileInspection {
         let odd = ["(", "!", "-readable", "-o", "!", "-writable", "-o", "!", "-type", "f,d", ")"]
         return try find(["-H"] + starts + ["-name", "pgsql_tmp*", "-prune", "-o"] + odd) { path in
             (
-                "a rewind or a clone would fail: \(path) is among the files of Postgres and is "
-                    + "not a regular file that \(OwnUser.name) can read and write",
+                "a rewind or a clone would fail: \(path) is in a directory of Postgres, but is not a "
+                    + "regular file that \(OwnUser.name) can read and write",
                 "PostgreSQL may need it, so move it away only if you are sure that it does not. Replace a "
                     + "symbolic link with its file while the member is stopped; otherwise: "
                     + "chown \(OwnUser.name) \(path); chmod u+rw \(path)"

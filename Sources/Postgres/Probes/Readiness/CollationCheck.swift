@@ -67,7 +67,8 @@ struct CollationCheck {
         } else if let gap = gap ?? affected.map({ _ in "indexes must be rebuilt" }) {
             report.unproven.append((.collations, gap))
         } else {
-            report.passed.append((.collations, "the collations are those that the indexes were built with"))
+            report.passed.append(
+                (.collations, "the collations have not changed since the indexes were built"))
         }
         // A Postgres that runs replaced programs says nothing of the installed ones.
         guard fault != nil || gap == nil && !report.faults.contains(where: { $0.isOf(.programs) }) else {

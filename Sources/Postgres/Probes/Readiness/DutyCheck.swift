@@ -67,7 +67,7 @@ struct DutyCheck {
         }
         report.conclude(
             rank == .first ? .archive : .secondArchive,
-            failure: failure.map { "as primary, it could not archive WAL to \(place): \($0)" },
+            failure: failure.map { "as primary, this member could not archive WAL to \(place): \($0)" },
             remedy: "make sure that \(member) has pgBackRest installed and can access the repository",
             otherwise: "pgBackRest finds the cluster's archive in \(place)")
     }
@@ -99,7 +99,7 @@ struct DutyCheck {
         }
         report.faults.append(
             ReadinessFault(
-                .archive, "as primary, it could not archive WAL: \(failure)",
+                .archive, "as primary, this member could not archive WAL: \(failure)",
                 remedy: "install the missing program or library on \(member)"))
     }
 
@@ -138,7 +138,7 @@ struct DutyCheck {
         let deadline = Deadline.after(Self.timeout)
         let failure = probes.compactMap { name, probe in
             probe.refusal(until: deadline).map {
-                "it can't reach the publisher of subscription \(name): \($0)"
+                "this member can't reach the publisher of subscription \(name): \($0)"
             }
         }.first
         if failure == nil, probes.count < all.count {

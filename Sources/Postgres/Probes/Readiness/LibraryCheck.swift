@@ -15,7 +15,7 @@ struct LibraryCheck {
     }
 
     private static let remedy =
-        "install the package that has this library, in the version of the other members"
+        "install the package that has this library, in the same version as on the other members"
 
     /// 16384 is the first OID of users' objects, and 13 that of the language C.
     static let functionLibrariesQuery =

@@ -45,7 +45,7 @@ struct StartCheck {
         }
         report.conclude(
             .start, fault(on: member).map { [$0] } ?? [],
-            otherwise: "Postgres would start with its files as they are")
+            otherwise: "Postgres would start with its current configuration files")
         guard let running = server?.version else { return }
         guard let installed else {
             dueAt = min(dueAt, .after(Self.intervalWhileFailing))
