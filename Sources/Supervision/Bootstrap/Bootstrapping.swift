@@ -117,7 +117,7 @@ extension Node {
         let offer = Message.offer(term: 0, entry, committed: entry.version)
         sendWhenDurable(.send(Envelope(cluster: clusterID, body: .consensus(offer)), to: .everyone))
         connectPeers(document)
-        record(.founded, .notice, "cluster \(proposal.document.clusterID) is created")
+        record(.founded, .notice, "cluster \(proposal.document.clusterID) was created")
     }
 
     mutating func takeFounder(_ hello: FounderHello, from sender: Sender, on channel: Channel?) {
@@ -164,7 +164,7 @@ extension Node {
             if missing.isEmpty, grant.proposer == me { return "writing the new cluster to the state file" }
             return grant.proposer == me
                 ? "waiting for \(missing.map(\.name).joined(separator: ", ")) to agree to the new cluster"
-                : "agreed to the cluster that \(grant.proposer) proposes, waiting for its creation"
+                : "waiting for \(grant.proposer) to create the new cluster that this node has agreed to"
         }
         if isBesideCluster { return "a cluster exists already: asking to join it" }
         guard let expected = settings.bootstrapExpect else { return "looking for a cluster to join" }

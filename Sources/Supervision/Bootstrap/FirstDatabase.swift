@@ -10,7 +10,7 @@ extension Rule {
 
     static let foundAttempt = Rule(
         name: "found-attempt",
-        why: "Each bootstrap attempt is recorded, so that its leftovers are never mistaken for data.",
+        why: "Each bootstrap attempt is recorded, so that files left by a failed one are not used as data.",
         applies: { node in
             guard node.isLeader, node.raft.canPropose, let document = node.document,
                 document.systemIdentifier == nil, document.source == nil
@@ -20,7 +20,7 @@ extension Rule {
         action: { node in
             guard var document = node.document else { return .wait(nil) }
             document.founding = BootstrapAttempt(attempt: node.raft.term, member: node.me)
-            return .propose(document, "\(node.me) bootstraps the cluster")
+            return .propose(document, "\(node.me) is bootstrapping the cluster")
         })
 
     static let foundIntent = Rule(
@@ -65,7 +65,8 @@ extension Rule {
             document.primary = PrimaryRecord(member: node.me, epoch: node.raft.term, timeline: timeline)
             document.durability.current = Durability.SyncSet([node.me])
             return .propose(
-                document, "the cluster is bootstrapped, system identifier \(document.systemIdentifier ?? 0)")
+                document,
+                "the cluster was bootstrapped with system identifier \(document.systemIdentifier ?? 0)")
         })
 
     static let foundValid = Rule(

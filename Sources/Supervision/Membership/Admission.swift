@@ -8,7 +8,7 @@ extension Rule {
         { $0.nextAdmission }
     ) { document, member in
         document = document.admitting(member)
-        return "\(member.id) joins (\(member.address), \(member.region))"
+        return "\(member.id) joins the cluster (address \(member.address), region \(member.region))"
     }
 
     static let redescribe = primaryChange(
@@ -84,7 +84,7 @@ extension Node {
         if known.id == me { return "\(me) is the name of the leader: give this node a node_name of its own" }
         guard known.address != joining.address else { return nil }
         return "the name \(known.id) belongs to the machine at \(known.address): give the new node a "
-            + "node_name of its own; if that machine is gone for good, free its name with `matriarch "
+            + "node_name of its own. If that machine is gone for good, free its name with `matriarch "
             + "member remove \(known.id)`"
     }
 
@@ -112,7 +112,7 @@ extension Node {
     func refusalToChange(_ described: Member, of sender: Sender) -> String? {
         guard let document, let known = document.member(described.id) else { return "it is not a member" }
         if known.kindName != described.kindName {
-            return "\(known.id) joined as \(known.kindName): to change that, remove the member, move "
+            return "\(known.id) joined as \(known.kindName): to change its kind, remove the member, move "
                 + "its state files out of state_directory, and let it join again as "
                 + "\(described.kindName)"
         }

@@ -30,7 +30,7 @@ extension Node {
 
     fileprivate static let duplicateRemedy =
         "switch off the copy. To turn the copy into a separate cluster, follow the manual's page "
-        + "on snapshots; to make it a new member, give it another node_name and an empty state_directory"
+        + "on snapshots. To make it a new member, give it another node_name and an empty state_directory"
     fileprivate static let ownRemedy =
         duplicateRemedy
         + ". If this machine is the original, it may have commits that the other machine lacks: "

@@ -41,7 +41,7 @@ extension Node {
     mutating func judgeRemoval(of member: MemberID, _ document: ClusterDocument) -> CommandAnswer {
         let (answer, next) = planRemoval(of: member, document, leader: me)
         guard let next else { return answer }
-        record(.memberLeaving, .notice, "\(member) is to be removed (asked by command)")
+        record(.memberLeaving, .notice, "\(member) is being removed from the cluster (asked by command)")
         drive(.propose(next))
         return answer
     }
@@ -49,7 +49,7 @@ extension Node {
     mutating func judgeVoteTaken(from member: MemberID, _ document: ClusterDocument) -> CommandAnswer {
         let (answer, next) = planDemotion(of: member, document, leader: me)
         guard let next else { return answer }
-        record(.voteTaken, .notice, "\(member) is to become a non-voter (asked by command)")
+        record(.voteTaken, .notice, "\(member) is being made a non-voter (asked by command)")
         drive(.propose(next))
         return answer
     }
@@ -91,10 +91,10 @@ extension Node {
         if let refusal = refusal(of: next, after: document, leader: leader) { return (refusal, nil) }
         var lines = votersText(next, leader: leader)
         lines.append(
-            "drop the replication slot of \(member) on \(leader), stop its replication, and refuse "
-                + "its connections from now on")
+            "the replication slot of \(member) on \(leader) will be dropped. \(member) will stop "
+                + "replicating, and its connections will be refused")
         if next.revokedKeys != document.revokedKeys {
-            lines.append("revoke the certificate key of \(member)")
+            lines.append("the certificate key of \(member) will be revoked")
         }
         return (CommandAnswer(verdict: .accepted, lines: lines, target: member), next)
     }
@@ -162,7 +162,7 @@ extension Node {
                     + "\(others.joined(separator: " or ")) (`matriarch member demote-voter NODE`), "
                     + "or add one more member")
         }
-        self.record(.voteGiven, .notice, "\(member) is to become a voter (asked by command)")
+        self.record(.voteGiven, .notice, "\(member) is being made a voter (asked by command)")
         drive(.propose(next))
         let names = grown.map(\.name).joined(separator: ", ")
         return CommandAnswer(verdict: .accepted, lines: ["voters become \(names)"], target: member)
@@ -182,12 +182,12 @@ extension Node {
             return .refused("\(member) is not reachable: start it first")
         }
         if [.cloning, .rewinding, .joining].contains(heard.dataState), heard.state != .failed {
-            return .refused("\(member) is \(heard.dataState.rawValue) already")
+            return .refused("\(member) is already \(heard.dataState.rawValue)")
         }
         // Nobody can resume a Postgres that does not run.
         if heard.role == .replica, let refusal = refusalToEndPause(of: [member]) { return refusal }
         if let reason = changesBlocked(document) { return .tryAgain(reason) }
-        self.record(.reinit, .notice, "\(member) is to be cloned again (asked by command)")
+        self.record(.reinit, .notice, "\(member) will be cloned again (asked by command)")
         var next = document.changing(member) { $0.copiesAsked += 1 }
         // The other members have the leader's former history too, so each must compare its WAL.
         if member == me, hasLeftSourceHistory { next.sourceReplacements += 1 }

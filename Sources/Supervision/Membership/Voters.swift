@@ -7,11 +7,11 @@ extension Rule {
         { $0.retiringVoters }
     ) { document, voters in
         document.voters = Voters(document.voters.current, next: voters)
-        return "a voter came back without its state directory and leaves the voters"
+        return "a voter came back without its state directory and is being removed from the voters"
     }
 
     static let shrinkVoters = primaryChange(
-        "shrink-voters", why: "A member that may no longer vote is replaced among the voters.",
+        "shrink-voters", why: "A voter that is no longer allowed to vote is replaced by another member.",
         { $0.shrunkVoters },
         changeVoters)
 
@@ -20,14 +20,14 @@ extension Rule {
         { $0.nextRemoval }
     ) { document, member in
         document = document.removing(member)
-        return "\(member) is removed from the cluster"
+        return "\(member) was removed from the cluster"
     }
 
     static let growVoters = primaryChange(
         "grow-voters",
         why:
-            "The voters are the largest odd number of valid members in the primary region that "
-            + "keeps the zones balanced.",
+            "Votes go to an odd number of valid members in the primary region: as many as possible "
+            + "with the zones balanced.",
         { $0.grownVoters }, changeVoters)
 
     private static func changeVoters(_ document: inout ClusterDocument, to next: [MemberID]) -> String {
@@ -37,8 +37,8 @@ extension Rule {
 
     static let finishVoters = Rule(
         name: "finish-voters",
-        why: "Once the joint set of old and new voters is committed, the change is completed and only "
-            + "the new voters remain.",
+        why: "A change of voters has two steps. The first is committed, so the second now leaves only "
+            + "the new voters.",
         applies: { $0.maintainsCluster && $0.document?.voters.isJoint == true },
         action: { node in
             guard let document = node.document, let voters = node.concludedVoters else { return .wait(nil) }

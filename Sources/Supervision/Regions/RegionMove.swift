@@ -55,13 +55,13 @@ extension Node {
         else { return [] }
         let names = voters.map(\.name).joined(separator: ", ")
         let line =
-            "the votes go to \(names) in \(region); while \(me) accepts writes, `matriarch failover "
-            + "--abort` undoes the move"
+            "the voters will be \(names) in \(region). While \(me) still accepts writes, "
+            + "`matriarch failover --abort` undoes the move"
         var lines = [AnswerLine.plain(line)]
         if voters.count < 3 {
             let risk =
-                "fewer than three members vote in \(region); if one is lost afterwards, failover may be"
-            lines.append(.warning("\(risk) impossible, until more members of \(region) hold valid data"))
+                "\(region) will have fewer than three voters. If one of them is lost, failover may be"
+            lines.append(.warning("\(risk) impossible until more members of \(region) hold valid data"))
         }
         if document.durability.isQuorum, !hasSyncStandby(beside: target, in: region, document) {
             let risk = "no other member in \(region) can be a synchronous standby: commits will not wait for"

@@ -93,7 +93,7 @@ extension Node {
                 guard let why else { continue }
                 return (
                     document.relays.filter { $0 != relay },
-                    "region \(region.name) streams from the primary: \(why)"
+                    "region \(region.name) now streams from the primary: \(why)"
                 )
             }
             if let relay = relayToBe(among: candidates) {

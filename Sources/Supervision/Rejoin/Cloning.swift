@@ -3,7 +3,9 @@ import Consensus
 extension Rule {
     static let callOffCopy = Rule(
         name: "call-off-copy",
-        why: "A clone or rewind is cancelled when its source can no longer be used or the node stops.",
+        why:
+            "A clone or rewind is cancelled when the server it copies from can no longer be used, "
+            + "or the node stops.",
         applies: { node in
             guard let job = node.jobs.foreground, let source = job.order.source, !job.isCancelled else {
                 return false
@@ -79,7 +81,7 @@ extension Rule {
 
     static let awaitClone = Rule(
         name: "await-clone",
-        why: "A clone waits for its source, for its turn, or for the delay after a failed attempt.",
+        why: "A clone is waiting for a server to copy from, for its turn, or to retry after a failure.",
         applies: { $0.store.data.state == .cloning },
         action: { .wait(($0.mayTry(.clone) ? nil : $0.failureText) ?? $0.cloneWait) })
 

@@ -47,7 +47,7 @@ extension Rule {
             let failure = node.jobs.failure(of: .compareWAL).map { "its WAL can't be compared: \($0.reason)" }
             let doubt =
                 node.rejoin.comparison?.result.isOtherBehind == true
-                ? "its upstream has less WAL on the same timeline, so the two can't be compared yet"
+                ? "its WAL can't be compared yet: the upstream server has less WAL on this timeline"
                 : "its WAL has not been compared with the upstream server's yet"
             return .wait(node.sourceWait ?? failure ?? doubt)
         })
@@ -127,7 +127,7 @@ extension Node {
         return
             "its WAL differs from this cluster's, which ends at \(found.own), although the "
             + "timeline number is the same. `matriarch reinit \(me)` discards this cluster's data "
-            + "and clones the source again"
+            + "and clones the source cluster again"
     }
 
     mutating func concludeComparison(_ plan: WALComparisonPlan, _ outcome: PostgresOutcome, begun: Instant) {

@@ -29,7 +29,7 @@ extension Rule {
 
     static let awaitPrimaryWord = Rule(
         name: "await-primary-word",
-        why: "A standby neither follows nor discards data until it has a heartbeat from the primary.",
+        why: "A standby waits for a heartbeat from the primary before it streams or discards any data.",
         applies: { $0.postgres.report?.gate == .closed && !$0.hasPrimaryBeacon },
         action: { node in
             .wait(

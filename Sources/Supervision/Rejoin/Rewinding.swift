@@ -48,20 +48,21 @@ extension Rule {
         why: "This member's WAL diverged and can't be rewound, so its data is cloned again.",
         applies: { $0.hasDiverged },
         action: { node in
-            let reason = node.jobs.failure(of: .rewind).map(\.reason).map { "can't be rewound (\($0))" }
+            let reason = node.jobs.failure(of: .rewind).map(\.reason).map { "it can't be rewound (\($0))" }
             if node.store.data.isStray == true {
                 return .giveUp(
                     node.cloningRecord,
-                    "WAL written outside the agent's control is not part of the cluster's history")
+                    "its WAL, written outside the agent's control, is not part of the cluster's history"
+                )
             }
             let otherwise =
                 node.mayRewind
-                ? "has no known fork point"
-                : "is not rewound, because a standby cluster uses pg_rewind only after a demotion"
+                ? "the point where it diverged is not known"
+                : "it is not rewound, because a standby cluster uses pg_rewind only after a demotion"
             return .giveUp(
                 node.cloningRecord,
-                "its WAL ends at \(node.walEnd?.description ?? ""), is not part of the cluster's history "
-                    + "and \(reason ?? otherwise)"
+                "its WAL, which ends at \(node.walEnd?.description ?? ""), has diverged from the "
+                    + "cluster's history, and \(reason ?? otherwise)"
             )
         })
 }
@@ -164,7 +165,7 @@ extension Node {
         case .impossible(let reason):
             var record = store.data
             record.state = .cloning
-            self.record(.cloning, .warning, "\(me) can't be rewound and is cloned again: \(reason)")
+            self.record(.cloning, .warning, "\(me) can't be rewound and will be cloned again: \(reason)")
             write(record)
         }
     }

@@ -33,7 +33,7 @@ extension Node {
     mutating func noteStray(_ reason: String) {
         var record = store.data
         record.isStray = true
-        self.record(.stray, .warning, "\(me)'s data is cloned again: \(reason)")
+        self.record(.stray, .warning, "\(me)'s data will be cloned again: \(reason)")
         write(record)
     }
 }

@@ -77,8 +77,8 @@ extension ClusterDocument {
 extension Rule {
     static let beginAliases = primaryChange(
         "begin-aliases",
-        why: "While TLS is being turned on or off, Postgres may be able to distinguish a standby from "
-            + "a client only by its address.",
+        why: "While TLS is being turned on or off, Postgres may need client addresses "
+            + "to tell standbys from other clients.",
         { $0.needsAliasesForTLS }
     ) { document, _ in
         document.pass(under: document.security?.access)
@@ -92,31 +92,32 @@ extension Rule {
         { $0.unaliasedAfterWaiting }
     ) { document, members in
         document.endPassage(unaliased: members)
-        let text = "the new access rules take effect"
+        let text = "the new access rules are now in effect"
         guard !members.isEmpty else { return text }
-        return text + "; Postgres refuses clients from the machine of "
-            + "\(members.map(\.name).joined(separator: ", ")) until its agent is back"
+        return text + ". Postgres refuses clients that connect from the machine of "
+            + "\(members.map(\.name).joined(separator: ", ")) until matriarchd there is back"
     }
 
     static let noteAliases = primaryChange(
         "note-aliases",
-        why: "Clients from a member's machine are refused only until its proxy is known to pass "
-            + "client addresses to Postgres.",
+        why: "Postgres refuses clients from a member's machine until that member's proxy "
+            + "passes client addresses on.",
         { $0.nextUnaliased }
     ) { document, members in
         let back = document.unaliased.filter { !members.contains($0) }
         document.unaliased = members
-        return "the access rules apply to clients from \(back.map(\.name).joined(separator: ", ")) again"
+        return "clients that connect from \(back.map(\.name).joined(separator: ", ")) are no longer "
+            + "all refused: the normal access rules apply to them again"
     }
 
     static let endAliases = primaryChange(
         "end-aliases",
-        why: "The proxies connect directly when no member has access rules "
-            + "that depend on client addresses.",
+        why: "The proxies stop passing client addresses to Postgres when no access rule "
+            + "depends on those addresses.",
         { $0.areAliasesNeedless }
     ) { document, _ in
         document.endPassage(unaliased: [])
-        return "no member has access rules that depend on client addresses any more"
+        return "the access rules no longer depend on client addresses on any member"
     }
 }
 

@@ -12,12 +12,12 @@ public enum SecurityChange: Hashable, Codable, Sendable {
     /// What an event says of the change. It holds no value, because everybody can read events.
     fileprivate var summary: String {
         switch self {
-        case .access(nil): "the access rules are reset"
-        case .access: "the access rules are replaced"
-        case .operatorPassword: "the password of the operator's role is replaced"
-        case .replicationPassword: "the password of the replication role is replaced"
-        case .keys(_, nil): "the agents' certificate authority is replaced"
-        case .keys: "the cluster secret and the agents' certificate authority are replaced"
+        case .access(nil): "the access rules were reset"
+        case .access: "the access rules were replaced"
+        case .operatorPassword: "the password of the operator's role is being replaced"
+        case .replicationPassword: "the password of the replication role is being replaced"
+        case .keys(_, nil): "the agents' certificate authority is being replaced"
+        case .keys: "the cluster secret and the agents' certificate authority are being replaced"
         }
     }
 }
@@ -55,7 +55,8 @@ extension Node {
         case .replicationPassword
         where document.security?.formerReplicationPasswords.count == Node.formerPasswordLimit:
             let names = laggards(membersWithoutPassword(document))
-            return .tryAgain("the last \(Node.formerPasswordLimit) passwords have not reached \(names)")
+            return .tryAgain(
+                "the last \(Node.formerPasswordLimit) replication passwords have not reached \(names)")
         case .access, .operatorPassword, .replicationPassword: return nil
         }
     }

@@ -23,7 +23,8 @@ extension Rule {
         { $0.nextTLSStage }
     ) { document, stage in
         document.secure { $0.tls = stage }
-        return "TLS between the members is now \(stage.rawValue)"
+        return "TLS between the members is now \(stage.rawValue) (the stages are: off; offered = Postgres "
+            + "accepts TLS; used = standbys connect with TLS; required = replication without TLS is refused)"
     }
 
     static let retireKeys = primaryChange(
@@ -39,8 +40,9 @@ extension Rule {
             security.secret?.former = nil
         }
         return behind.isEmpty
-            ? "all members have the new keys, and the former ones are no longer valid"
-            : "the former keys stay valid only for \(behind.map(\.name).joined(separator: ", "))"
+            ? "all members have the new keys, and the old keys are no longer valid"
+            : "the old keys remain valid only for the members that do not have the new keys yet: "
+                + "\(behind.map(\.name).joined(separator: ", "))"
     }
 
     static let retirePasswords = primaryChange(

@@ -39,7 +39,8 @@ extension Rule {
         })
 
     static let beginFollowing = Rule(
-        name: "begin-following", why: "The source is promoted, so the demoted cluster follows it.",
+        name: "begin-following",
+        why: "The other site was promoted, so this demoted cluster starts to follow it.",
         applies: { node in
             node.promotedSource != nil && node.raft.canPropose && node.armedEpoch == nil
                 && (!node.isAlive || !node.isPrimaryOnRecord || node.postgres.state == .standby)
@@ -53,20 +54,21 @@ extension Rule {
             }
             document = document.following(server, by: node.me, in: node.raft.term)
             document.keepsOperatorPassword = !node.settings.namesOperatorPassword
-            return .propose(document, "the source \(server.host) is promoted, and the cluster follows it")
+            return .propose(
+                document, "the other site (\(server.host)) was promoted, and this cluster now follows it")
         })
 
     static let awaitSource = Rule(
         name: "await-source",
         why:
-            "A demoted cluster accepts no writes. Its last primary stays down, so the source can "
-            + "trust its shutdown.",
-        remedy: "run `matriarch cluster promote` at the source",
+            "A demoted cluster accepts no writes. Its last primary stays down, so the other site can "
+            + "be promoted safely.",
+        remedy: "run `matriarch cluster promote` at the other site",
         applies: { $0.view.isDemoting && ($0.isLeader || $0.isPrimaryOnRecord) },
         action: { node in
             if killUnarmed.applies(node) { return killUnarmed.action(node) }
             if !node.isPrimaryOnRecord, startFrozen.applies(node) { return startFrozen.action(node) }
-            return .wait("the cluster is demoted, and waits for the promotion of its source")
+            return .wait("this cluster was demoted, and is waiting for the other site to be promoted")
         })
 }
 

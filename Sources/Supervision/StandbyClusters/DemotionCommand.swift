@@ -19,10 +19,10 @@ extension Node {
         if let reason = demotionWait(document) { return .tryAgain(reason) }
         leadership?.source.aim(at: login)
         guard let look = leadership?.source.takeFreshView(at: now) else {
-            return .tryAgain("the source has not answered yet")
+            return .tryAgain("the other site has not answered yet")
         }
         guard let server = look.server else {
-            return .refused("the source can't be queried: \(look.silence)")
+            return .refused("the other site can't be queried: \(look.silence)")
         }
         let objection = objection(toDemotingFor: server) ?? look.failure
         guard objection != nil || server.isPrimary || isSettledForStop else {
@@ -30,7 +30,7 @@ extension Node {
                 "waiting until a primary has accepted writes for \(Node.leastOpenTime.wholeSeconds) s")
         }
         if let why = objection ?? refusalToStop(for: server, look.comparison) {
-            return .refused("the source \(server.host) could not take over: \(why)")
+            return .refused("the other site (\(server.host)) can't take over: \(why)")
         }
         // The operator has agreed to a plan, and the other site may have been promoted since.
         let loss = lossOfDemotion(to: server, look.comparison)
@@ -47,7 +47,8 @@ extension Node {
         var next = document
         (next.demotion, next.scheduled) = (login, [])
         let told = [
-            "the cluster stops accepting writes, in order to follow \(server.host) (asked by command)", loss,
+            "this cluster is being demoted (asked by command): it stops accepting writes, "
+                + "and will follow \(server.host)", loss,
         ].compactMap { $0 }
         record(.clusterDemoted, loss == nil ? .notice : .warning, told.joined(separator: "; "))
         drive(.propose(next))
@@ -60,7 +61,7 @@ extension Node {
         if let mixedVersions, !view.refusesWrites { return mixedVersions }
         if let phase = document.upgrade?.phase, phase.isUndecided || phase.keepsReserve || phase.holdsClients
         {
-            return "an upgrade is under way: first finish it"
+            return "an upgrade is under way: finish the upgrade first"
         }
         let own = document.members.first { member in
             member.kind == .data
@@ -110,7 +111,7 @@ extension Node {
             let follows = comparison.map { $0.hasAllOfOwn || $0.hasAllOfTheirs } ?? false
             return follows
                 ? nil
-                : "it is a standby, and its WAL is not this cluster's: "
+                : "it is a standby, and its WAL differs from this cluster's: "
                     + "see `matriarch status` at that site"
         }
         return "it is \(lag.byteSize) behind, and clients could not write while it catches up: repeat "
@@ -126,19 +127,23 @@ extension Node {
             isPrimaryOnRecord && sourceRefusal != nil && walEnd != nil && comparison?.own == walEnd
         if isEndKnown, comparison?.hasAllOfOwn == true { return nil }
         let fate =
-            "those writes are discarded, and each member keeps at most "
+            "those writes are discarded. Each member keeps at most "
             + "\(Divergence.keptBytes.byteSize) of that WAL in <data_directory>.diverged"
-        let source = server.isPrimary ? "the source already accepts writes, and" : "the source"
+        let source = server.isPrimary ? "the other site already accepts writes, and" : "the other site"
         if let comparison, let fork = comparison.shared, fork.lsn < comparison.own.lsn {
             let amount = (isEndKnown ? "" : "at least ") + fork.lsn.behind(comparison.own.lsn).byteSize
-            return "\(source) lacks the writes made here since \(fork) (\(amount) of WAL): \(fate)"
+            return "\(source) lacks \(amount) of WAL that this cluster wrote after position \(fork): "
+                + "\(fate)"
         }
-        if comparison?.isDifferent == true { return "\(source) lacks writes that were made here: \(fate)" }
+        if comparison?.isDifferent == true {
+            return "\(source) lacks writes that were made on this cluster: \(fate)"
+        }
         let doubt =
             isEndKnown || isOpen
             ? "the WAL needed to compare the two sites has been removed"
             : "the end of this cluster's WAL is not known"
-        return "\(source) may lack writes that were made here (\(doubt)): if so, \(fate)"
+        return "\(source) may lack writes that were made on this cluster: if so, \(fate). "
+            + "Matriarch can't check this, because \(doubt)"
     }
 
     private func plan(
@@ -146,18 +151,19 @@ extension Node {
     )
         -> [AnswerLine]
     {
-        var warnings = look.doubts.map { "a host of the source does not answer (\($0))" }
+        var warnings = look.doubts.map { "a host of the other site does not answer (\($0))" }
         if let loss { warnings.append(loss) }
         if let names = slots.own?.logical.map(\.name), !names.isEmpty {
             let list = SlotList.abridged(names).joined(separator: ", ")
-            warnings.append("the logical slots \(list) are dropped, and the source does not get them")
+            warnings.append("the logical slots \(list) will be dropped, not copied to the other site")
         }
         if !document.scheduled.isEmpty {
-            warnings.append("the scheduled switchovers and restarts are dropped")
+            warnings.append("the scheduled switchovers and restarts will be cancelled")
         }
         let steps = [
-            "the primary shuts down, and this cluster accepts no more writes, even after a reboot",
-            "the cluster follows \(server.host)" + (server.isPrimary ? "" : " once that site is promoted"),
+            "the primary will shut down, and this cluster will refuse writes, even after a reboot",
+            "this cluster will follow \(server.host)"
+                + (server.isPrimary ? "" : " once that site is promoted"),
         ]
         return warnings.map(AnswerLine.warning) + steps.map(AnswerLine.plain)
     }
@@ -174,30 +180,31 @@ extension Node {
         else { return .refused("this is a standby cluster already: its source is set by standby_source") }
         if let refusal = refusalToDemote(to: login, document) { return .refused(refusal) }
         if dryRun {
-            let change = login == known ? "" : ", and stores these connection settings without testing them"
+            let change =
+                login == known ? "" : "; these connection settings will be stored without being tested"
             let risk =
                 "the new hosts are not compared with this cluster: any writes that those hosts "
                 + "lack are discarded"
             let isOtherSite = !login.hosts.contains(where: known.hosts.contains) && document.demotion != nil
-            let line = AnswerLine.plain("the cluster is demoted already\(change)")
+            let line = AnswerLine.plain("this cluster is already demoted\(change)")
             return CommandAnswer(verdict: .accepted, content: (isOtherSite ? [.warning(risk)] : []) + [line])
         }
         guard raft.canPropose else { return .tryAgain("a change of the cluster is being committed") }
         guard login == known else {
             var next = document
             if next.source == nil { next.demotion = login } else { next.source?.login = login }
-            _ = propose(next, "the connection settings for the source are changed (asked by command)")
-            return .tryAgain("the connection settings for the source are being committed")
+            _ = propose(next, "the connection settings for the other site were changed (asked by command)")
+            return .tryAgain("the connection settings for the other site are being committed")
         }
         guard document.demotion == nil else { return answerAboutStop(document) }
         return CommandAnswer(
-            verdict: .accepted, lines: ["the source is promoted, and the cluster follows it"])
+            verdict: .accepted, lines: ["the other site was promoted, and this cluster now follows it"])
     }
 
     private func answerAboutStop(_ document: ClusterDocument) -> CommandAnswer {
         guard let primary = document.primary?.member, let leadership, leadership.source.last != nil,
             promotedSource == nil
-        else { return .tryAgain(decision.reason ?? "checking the state of the source") }
+        else { return .tryAgain(decision.reason ?? "checking the state of the other site") }
         let told = primary == me ? ownReport() : isReachable(primary) ? report(of: primary)?.report : nil
         guard
             told.map({ $0.rule == Rule.awaitSource.name })
@@ -205,11 +212,14 @@ extension Node {
         else { return .tryAgain("\(primary) is stopping" + (told?.reason.map { ": \($0)" } ?? "")) }
         guard told?.role == MemberRole.none, let end = told?.position else {
             let warning =
-                "\(primary) did not shut down cleanly, so the source may lack the last commits and refuse "
-                + "its promotion. Run `matriarch cluster promote --force` here, and demote this cluster again"
+                "\(primary) did not shut down cleanly, so the other site may lack the last commits "
+                + "and refuse to be promoted. Run `matriarch cluster promote --force` on this "
+                + "cluster, then demote this cluster again"
             return CommandAnswer(verdict: .accepted, content: [.warning(warning)])
         }
-        let line = "\(primary) has shut down at \(end): now run `matriarch cluster promote` at the source"
+        let line =
+            "\(primary) has shut down at WAL position \(end). "
+            + "Now run `matriarch cluster promote` at the other site"
         return CommandAnswer(verdict: .accepted, lines: [line])
     }
 
@@ -217,17 +227,17 @@ extension Node {
     /// needs.
     mutating func judgeEndOfDemotion(dryRun: Bool, force: Bool, _ document: ClusterDocument) -> CommandAnswer
     {
-        let risk = "both sites will accept writes if the source is promoted too, now or later"
+        let risk = "both sites will accept writes if the other site is promoted too, now or later"
         guard force else {
             return .refused(
-                "the cluster is demoted, and \(risk). Promote the source, "
-                    + "or accept the risk with --force")
+                "this cluster is demoted. If you promote it, \(risk). "
+                    + "Promote the other site instead, or accept the risk with --force")
         }
         guard raft.canPropose else { return .tryAgain("another change of the cluster is being committed") }
         guard let look = leadership?.source.takeFreshView(at: now), promotedSource == nil else {
-            return .tryAgain("checking the state of the source")
+            return .tryAgain("checking the state of the other site")
         }
-        let warnings = [risk] + look.doubts.map { "the source may already accept writes (\($0))" }
+        let warnings = [risk] + look.doubts.map { "the other site may already accept writes (\($0))" }
         let lines =
             warnings.map(AnswerLine.warning) + [
                 .plain("the demotion is undone, and this cluster will accept writes again")
@@ -236,7 +246,7 @@ extension Node {
         var next = document
         (next.partner, next.demotion, next.formerSource) = (document.demotion, nil, hostsToExempt())
         next.maximumTimeline += settings.timelineGap
-        record(.clusterPromoted, .warning, "the demotion is undone (asked by command)")
+        record(.clusterPromoted, .warning, "the demotion was undone (asked by command)")
         drive(.propose(next))
         return CommandAnswer(verdict: .accepted, content: lines)
     }

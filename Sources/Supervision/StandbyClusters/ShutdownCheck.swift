@@ -9,7 +9,7 @@ struct ShutdownCheck: Sendable {
     private static let longestPause = Duration.seconds(15)
 
     /// Why the source may have written unseen since its primary was last seen to run.
-    private var doubt: String? = "this leader has not seen the source running since its election"
+    private var doubt: String? = "the leader has not seen the source cluster running since its election"
     private var primaryAt: Position?
     /// The most WAL that any host of the source has shown since then.
     private(set) var furthest: Position?

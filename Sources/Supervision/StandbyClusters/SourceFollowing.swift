@@ -5,7 +5,8 @@ import Consensus
 
 extension Rule {
     static let surveySource = Rule(
-        name: "survey-source", why: "The leader of a standby cluster polls the source for its WAL position.",
+        name: "survey-source",
+        why: "The leader of a standby cluster polls the source cluster for its WAL position.",
         applies: { node in
             (node.followsSourceAsLeader || node.leavesFromUnknownTimeline) && node.jobs.checkpoint == nil
                 && node.mayTry(.surveySource)
@@ -22,7 +23,9 @@ extension Rule {
 
     static let recordSource = Rule(
         name: "record-source",
-        why: "The members of a standby cluster must know its leader, and the source's timeline history.",
+        why:
+            "The members of a standby cluster must know their leader, "
+            + "and the source cluster's timeline history.",
         applies: { node in
             (node.followsSourceAsLeader || node.leavesFromUnknownTimeline) && node.raft.canPropose
                 && node.nextSourceRecord != nil
@@ -38,7 +41,7 @@ extension Rule {
 
     static let dropReinit = Rule(
         name: "drop-reinit",
-        why: "A source with another system identifier can't be cloned by `matriarch reinit`.",
+        why: "A source cluster with another system identifier can't be cloned by `matriarch reinit`.",
         applies: { $0.followsSourceAsLeader && $0.isCloneAsked && $0.otherSystemAtSource != nil },
         action: { node in
             var record = node.store.data
@@ -49,7 +52,7 @@ extension Rule {
     static let configureHead = Rule(
         name: "configure-head",
         why: "The leader of a standby cluster is configured to serve the other members even while the "
-            + "source is unreachable.",
+            + "source cluster is unreachable.",
         applies: { node in
             node.headsStandbyCluster && node.postgres.state == .standby && Rule.configureStandby.applies(node)
         },
@@ -130,13 +133,13 @@ extension Node {
             if login.password.isEmpty { login.password = known.password }
             if login != known {
                 document.source?.login = login
-                return (document, "standby_source is taken from the settings of \(me)")
+                return (document, "the cluster now uses the standby_source setting of \(me)")
             }
         }
         if let primary = document.primary, primary.member != me || document.pendingOverride != nil {
             document = document.fulfillingOverride()
             document.primary?.member = me
-            return (document, "\(me) is now the member that replicates from the source")
+            return (document, "\(me) is now the member that replicates from the source cluster")
         }
         if let raised = raisingLimits(in: document) { return raised }
         guard let look = leadership?.source.last?.view, let server = newestHistory(in: look),
@@ -145,7 +148,7 @@ extension Node {
         else { return nil }
         document.systemIdentifier = server.systemIdentifier
         document.takeHistory(of: server, by: me)
-        return (document, "the source is on timeline \(server.position.timeline)")
+        return (document, "the source cluster is now on timeline \(server.position.timeline)")
     }
 
     private func recordingOwnTimeline(in document: ClusterDocument) -> (
@@ -159,7 +162,7 @@ extension Node {
         var next = document
         next.takeHistory(of: own, by: me)
         next.maximumTimeline = max(next.maximumTimeline, own.position.timeline + settings.timelineGap)
-        return (next, "the WAL received from the source ends on timeline \(own.position.timeline)")
+        return (next, "the WAL received from the source cluster ends on timeline \(own.position.timeline)")
     }
 
     /// A standby gets the source's limits at each start. After the promotion only a setting keeps them.
@@ -171,7 +174,7 @@ extension Node {
         }
         guard !change.set.isEmpty else { return nil }
         let limits = change.set.map { "\($0.name) = \($0.value)" }.joined(separator: ", ")
-        return (document.changing(change, by: settings), "\(limits) is taken from the source")
+        return (document.changing(change, by: settings), "settings copied from the source cluster: \(limits)")
     }
 
     /// Postgres follows its upstream's promotion by itself, and the source may be lost before the next look.
@@ -192,7 +195,7 @@ extension Node {
         else { return nil }
         if let other = otherSystem(at: server) ?? (isCloneAsked ? nil : sourceMismatch) { return other }
         if server.position.timeline < timeline {
-            return "it is on timeline \(server.position.timeline), and was on \(timeline) before"
+            return "it is on timeline \(server.position.timeline), but was on timeline \(timeline) earlier"
         }
         guard server.position.timeline > timeline else {
             guard server.isPrimary, let own = leadership?.source.last?.view.own, own.timeline == timeline,
@@ -221,7 +224,7 @@ extension Node {
     private var sourceFailure: String? {
         guard let look = leadership?.source.last?.view else { return nil }
         guard let server = look.server else { return look.silence }
-        let advice = "; if the WAL is gone for good, `matriarch reinit \(me)` clones the source again"
+        let advice = "; if the WAL is gone for good, `matriarch reinit \(me)` clones the source cluster again"
         let failure = look.failure.map { $0 + ($0.contains("has already been removed") ? advice : "") }
         return objection(to: server) ?? failure ?? look.mismatch
     }
@@ -246,7 +249,7 @@ extension Node {
 
     /// Why nothing comes from the source, for a rule that waits.
     var sourceWait: String? {
-        sourceStatus?.failure.map { "the source can't be followed: \($0)" }
+        sourceStatus?.failure.map { "the source cluster can't be followed: \($0)" }
     }
 
     mutating func concludeSurvey(_ plan: SourceSurvey, _ outcome: PostgresOutcome, begun: Instant) {

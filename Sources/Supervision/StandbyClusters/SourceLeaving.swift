@@ -22,19 +22,21 @@ extension Node {
             return .tryAgain("another change of the cluster is being committed")
         }
         guard let look = leadership?.source.takeFreshView(at: now) else {
-            return .tryAgain("the source has not answered yet")
+            return .tryAgain("the source cluster has not answered yet")
         }
         guard let end = look.shutdown ?? postgres.report?.position, document.counts(end, of: me),
             !isOnLostBranch(end)
         else {
-            return .tryAgain("the end of the WAL on \(me) is not known, or not in the source's history")
+            return .tryAgain(
+                "the last WAL position of \(me) is not known, or is not in the source cluster's history")
         }
         let losses = losses(ofLeavingAt: end, look)
         if !force, !losses.isEmpty, isCatchingUp(by: look) {
-            return .tryAgain("a standby of the source has WAL that has not arrived here yet")
+            return .tryAgain("a standby of the source cluster has WAL that this cluster has not received yet")
         }
         let shutdown =
-            look.shutdownTime.map { ["the received WAL ends with the source's shutdown at \($0)"] } ?? []
+            look.shutdownTime.map { ["the received WAL ends with the source cluster's shutdown at \($0)"] }
+            ?? []
         guard force || losses.isEmpty else {
             let remedy =
                 look.server?.isPrimary == true
@@ -45,9 +47,10 @@ extension Node {
                 (shutdown + losses).joined(separator: "; ") + ". \(remedy), or accept the risk with --force")
         }
         let steps = [
-            "the cluster stops following the source at \(end), and a member with that WAL is promoted",
-            "unless the source is demoted, drop the slot \(document.sourceSlot) on the source if "
-                + "the source runs again",
+            "this cluster stops following the source cluster at WAL position \(end). "
+                + "A member that has all WAL up to that position will be promoted",
+            "if the source cluster runs again and has not been demoted, drop its replication slot "
+                + "\(document.sourceSlot)",
         ]
         let lines = losses.map(AnswerLine.warning) + (shutdown + steps).map(AnswerLine.plain)
         if dryRun { return CommandAnswer(verdict: .accepted, content: lines) }
@@ -60,7 +63,11 @@ extension Node {
         if document.durability.mode == .automatic, mayBeginInQuorum(document) {
             next.durability.mode = .quorum
         }
-        let told = ["the cluster stops following the source at \(end) (asked by command)"] + shutdown + losses
+        let told =
+            [
+                "this cluster is being promoted (asked by command): it stops following the "
+                    + "source cluster at WAL position \(end)"
+            ] + shutdown + losses
         record(.clusterPromoted, losses.isEmpty ? .notice : .warning, told.joined(separator: "; "))
         drive(.propose(next))
         return CommandAnswer(verdict: .accepted, content: lines)
@@ -90,28 +97,32 @@ extension Node {
         var losses: [String] = []
         if let server = look.server, server.isPrimary {
             losses.append(
-                "the source \(server.host) still accepts writes, and this cluster will not receive them")
+                "the source cluster (\(server.host)) still accepts writes, "
+                    + "and this cluster will not receive them")
         } else if look.shutdown == nil {
             losses.append(
-                "the received WAL does not end with a shutdown of the source, so the source's "
+                "the received WAL does not end with a shutdown of the source cluster, so that cluster's "
                     + "last commits may be missing")
         } else if let doubt = leadership?.source.proof.doubt(aboutShutdownAt: end) {
-            losses.append("the source may have run after its shutdown, and commits may be missing (\(doubt))")
+            losses.append(
+                "the source cluster may have run after its shutdown, so commits may be missing (\(doubt))")
         }
         if let seen = leadership?.source.proof.furthest, seen.lsn > end.lsn {
-            losses.append("at least \(end.lsn.behind(seen.lsn)) bytes of the source's WAL are missing here")
+            losses.append(
+                "at least \(end.lsn.behind(seen.lsn)) bytes of the source cluster's WAL are missing here")
         }
         if look.server?.isPrimary != true {
-            losses += look.doubts.map { "the source may still accept writes (\($0))" }
+            losses += look.doubts.map { "the source cluster may still accept writes (\($0))" }
         }
-        if sourceMismatch != nil { losses.append("the source's WAL differs from this cluster's") }
+        if sourceMismatch != nil { losses.append("the source cluster's WAL differs from this cluster's") }
         return losses + [look.mismatch].compactMap(\.self)
     }
 
     /// Why WAL that ends here is less than the cluster had when it left its source; nil when it is not.
     func lackOfSourceWAL(at lsn: LSN, _ document: ClusterDocument) -> String? {
         guard let end = document.source?.end, lsn < end.lsn else { return nil }
-        return "the source's WAL up to \(end) is missing: bring back a member that has it; \(Node.wayOut)"
+        return "the source cluster's WAL up to position \(end) is missing: "
+            + "bring back a member that has that WAL; \(Node.wayOut)"
     }
 }
 

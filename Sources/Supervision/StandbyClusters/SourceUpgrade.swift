@@ -19,14 +19,17 @@ extension Node {
     /// Why `reinit` can't clone the source for this leader of a standby cluster.
     var refusalToCloneSource: CommandAnswer? {
         guard let look = leadership?.source.last?.view else {
-            return .tryAgain("the source has not answered yet")
+            return .tryAgain("the source cluster has not answered yet")
         }
         guard look.server != nil else {
             return .refused(
-                "the source can't be cloned: \(look.silence). Repeat the command when it answers; if it has "
+                "the source cluster can't be cloned: \(look.silence). Repeat the command when "
+                    + "that cluster answers. If it has "
                     + "had a major upgrade, run `matriarch upgrade` instead")
         }
-        return otherSystemAtSource.map { .refused("the source does not have this cluster's data: \($0)") }
+        return otherSystemAtSource.map {
+            .refused("the source cluster does not have this cluster's data: \($0)")
+        }
     }
 
     mutating func judgeFollowingUpgrade(
@@ -38,7 +41,7 @@ extension Node {
         if let refusal = refusalToEndPause(of: document.members.map(\.id)) { return refusal }
         if let reason = mixedVersions { return .refused(reason) }
         guard let look = leadership?.source.last?.view else {
-            return .tryAgain("the source has not answered yet")
+            return .tryAgain("the source cluster has not answered yet")
         }
         guard let server = look.server, server.isPrimary, let majors = server.upgrade,
             let system = document.systemIdentifier, server.systemIdentifier != system
@@ -48,13 +51,14 @@ extension Node {
                     + "the source first, or run `matriarch cluster promote`")
         }
         guard majors.upperBound == programs.major else {
-            return .refused("the source runs PostgreSQL \(majors.upperBound): use --to \(majors.upperBound)")
+            return .refused(
+                "the source cluster runs PostgreSQL \(majors.upperBound): use --to \(majors.upperBound)")
         }
         let lines = [
             "all members stop PostgreSQL \(majors.lowerBound). The leader clones \(server.host), "
                 + "and the others clone the leader",
             "until the clone is complete, the cluster serves no reads, and can't be promoted",
-            "each member keeps its old data in <data_directory>.previous until its new copy streams",
+            "each member keeps its old data in <data_directory>.previous until its new clone is streaming",
         ]
         if dryRun { return CommandAnswer(verdict: .accepted, lines: lines, target: me) }
         let known = document.upgrade?.systems ?? []
@@ -65,7 +69,7 @@ extension Node {
             awaited: [], systems: known.contains(system) ? known : known + [system])
         record(
             .upgrade, .notice,
-            "the source is cloned again for PostgreSQL \(programs.major) (asked by command)")
+            "the source cluster is being cloned again for PostgreSQL \(programs.major) (asked by command)")
         drive(.propose(document.following(upgrade, of: server)))
         return CommandAnswer(verdict: .accepted, lines: lines, target: me)
     }

@@ -132,7 +132,7 @@ public struct SourceView: Hashable, Codable, Sendable {
         /// The end of that primary's WAL at the last of them.
         public var primaryAt: Position?
         /// Why that primary may have started again since.
-        public var lapse: String? = "this leader has not streamed from the source's primary"
+        public var lapse: String? = "the current leader has not streamed from the source cluster's primary"
 
         public init() {}
     }
@@ -175,7 +175,7 @@ public struct SourceView: Hashable, Codable, Sendable {
 
     /// Why there is no `server`.
     var silence: String {
-        doubts.isEmpty ? "Postgres is not running on the source" : doubts.joined(separator: "; ")
+        doubts.isEmpty ? "Postgres is not running in the source cluster" : doubts.joined(separator: "; ")
     }
 
     public init() {}

@@ -9,7 +9,7 @@ extension Rule {
         why: "A cluster that has standby_source set but does not follow that source refuses writes, "
             + "to prevent a split brain.",
         remedy:
-            "to follow the source, run `matriarch cluster demote`; to accept writes on this "
+            "to follow the source cluster, run `matriarch cluster demote`. To accept writes on this "
             + "cluster, make sure that the other site accepts none, then remove standby_source and "
             + "restart the agents on which it was set",
         applies: { node in
@@ -21,7 +21,7 @@ extension Rule {
 
     static let recordFormerSource = Rule(
         name: "record-former-source",
-        why: "A promoted cluster records its former source, to distinguish a leftover standby_source "
+        why: "A promoted cluster records its former source cluster, to tell an old standby_source "
             + "setting from a new one.",
         applies: { $0.isLeader && $0.nextFormerSource != nil && $0.isOpen && $0.raft.canPropose },
         action: { node in node.nextFormerSource.map { .propose($0.document, $0.text) } ?? .wait(nil) })
@@ -72,7 +72,7 @@ extension Node {
         if document.lacksFormerSource {
             guard namedSources.allSatisfy({ $0 != nil }) else { return nil }
             document.formerSource = hostsToExempt()
-            return (document, "the hosts of the former source are recorded")
+            return (document, "the hosts of the former source cluster were recorded")
         }
         guard let exempt = document.formerSource, !exempt.allSatisfy((settings.source?.hosts ?? []).contains),
             document.members.allSatisfy({ $0.kind != .data || $0.id == me || report(of: $0.id) != nil })
@@ -80,7 +80,7 @@ extension Node {
         let kept = exempt.filter(namedSources.flatMap { $0 ?? [] }.contains)
         guard kept != exempt else { return nil }
         document.formerSource = kept
-        return (document, "no member has the former source in standby_source any more")
+        return (document, "no member has the former source cluster in standby_source any more")
     }
 
     var namesUnfollowedSource: Bool {

@@ -93,13 +93,14 @@ extension Node {
                 let risk =
                     ". Until the upgrade is finished, no standby outside the zone of \(me) can take over"
                 return "\(member.id) keeps the data of PostgreSQL \(upgrade.from), and stays stopped "
-                    + "until `matriarch upgrade finish`; `matriarch upgrade rollback` returns to that "
+                    + "until `matriarch upgrade finish`. `matriarch upgrade rollback` returns to that "
                     + "data"
                     + (isLastOutsideZone(member.id, among: able) ? risk : "")
             }
             return upgrade.awaited.contains(member.id)
                 ? "\(member.id) is upgraded by hard-linking its own data files, and then follows the primary"
-                : "\(member.id) is not waited for: it will be cloned again unless it has received all WAL"
+                : "\(member.id) is not waited for during the upgrade. Unless it has received all WAL, "
+                    + "it will be cloned again"
         }
         let wayBack =
             "no standby can be spared to keep the old data: once PostgreSQL \(upgrade.to) has "
@@ -168,21 +169,22 @@ extension Node {
             }
             let limit =
                 others.count == 1
-                ? "the cluster can't survive the loss of both "
-                    + "\(document.primary?.member.name ?? "") and \(others[0].id), and if one of them "
+                ? "Until then, the cluster can't survive the loss of both "
+                    + "\(document.primary?.member.name ?? "") and \(others[0].id). If one of them "
                     + "is lost, every write is stored on only one disk"
-                : "the cluster has one standby less"
+                : "Until then, the cluster has one standby fewer"
             warnings.append(
-                "\(reserve) keeps the data of PostgreSQL \(upgrade.from), is stopped, and can't "
-                    + "take over: \(limit); run `matriarch upgrade finish` or `matriarch upgrade "
-                    + "rollback`")
+                "\(reserve) keeps the data of PostgreSQL \(upgrade.from), so it is stopped and can't "
+                    + "take over until you run `matriarch upgrade finish` or `matriarch upgrade "
+                    + "rollback`. \(limit)")
         }
         if !upgrade.isTended, let failure = upgrading.tendingFailure {
             warnings.append(
                 "the last step after the change of PostgreSQL version failed, and will be tried "
                     + "again: \(failure)")
         } else if upgrade.isInForce, !upgrade.isTended {
-            warnings.append("the planner's statistics are being gathered: queries may be slow until then")
+            warnings.append(
+                "the planner's statistics are being gathered: queries may be slow until that is done")
         }
         return UpgradeStatus(upgrade, warnings: warnings)
     }

@@ -15,7 +15,7 @@ extension Rule {
 
     static let relink = Rule(
         name: "relink",
-        why: "A standby that has replayed all of the old WAL stops, and hard-links its data files for "
+        why: "After replaying all WAL of the old version, a standby stops and hard-links its files for "
             + "the new version.",
         applies: { $0.mayRelink },
         action: { node in
@@ -31,24 +31,24 @@ extension Rule {
 
     static let awaitUpgrade = Rule(
         name: "await-upgrade",
-        why: "Postgres is not started or promoted until the upgrade has switched to the new version, "
-            + "is abandoned or is rolled back.",
+        why: "Postgres is not started or promoted while an upgrade or its rollback is still "
+            + "switching between versions.",
         remedy:
-            "bring back a majority of the voters, if one is missing; otherwise the upgrade ends by itself",
+            "if a majority of the voters is not up, bring them back; otherwise the upgrade ends by itself",
         applies: { ($0.isHeldForUpgrade || $0.isDataBarred) && !killUnarmed.applies($0) },
         action: { .wait($0.view.upgrade?.summary) })
 
     static let stopOtherSystem = Rule(
         name: "stop-other-system",
-        why: "Postgres is stopped, because data from before an upgrade or a rollback must not be "
-            + "served to clients.",
+        why: "This member's data is from before an upgrade or rollback, so Postgres is stopped "
+            + "to keep clients from reading it.",
         applies: { $0.holdsOtherSystem && $0.isAlive },
         action: { .order(.stop(bound: $0.settings.stopTimeout)) })
 
     static let install = Rule(
         name: "install",
-        why: "The upgraded data directory replaces the old one once the state file records that the "
-            + "cluster has switched to it.",
+        why: "The cluster has switched to the new version, so the upgraded data directory "
+            + "replaces the old one.",
         applies: { $0.mustInstall },
         action: { node in
             if node.store.data.system != node.document?.systemIdentifier { return .write(node.installRecord) }
@@ -57,7 +57,7 @@ extension Rule {
 
     static let leaveToOwnSystem = Rule(
         name: "leave-to-own-system",
-        why: "A member whose data is of another PostgreSQL version hands the "
+        why: "This member's data belongs to another PostgreSQL version, so it hands the "
             + "leadership to another member.",
         applies: { node in
             node.holdsOtherSystem && node.isLeader && !node.isReserve && !node.isAlone
@@ -86,11 +86,11 @@ extension Rule {
             let reason = node.upgradeRefusal ?? ""
             if node.isReplayPaused {
                 return .wait(
-                    "\(reason), and its replay was paused: remove <data_directory>.paused to let "
-                        + "this member be cloned again")
+                    "\(reason). This member can't be cloned again, because its WAL replay was "
+                        + "paused. To allow the clone, remove <data_directory>.paused")
             }
             guard node.isSourceReachable else {
-                return .wait("\(reason), and no primary is available to clone from")
+                return .wait("\(reason). This member must be cloned again, but no primary is available")
             }
             var record = node.cloningRecord
             record.divergence = nil

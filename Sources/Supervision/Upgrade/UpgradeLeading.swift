@@ -5,7 +5,9 @@ import Consensus
 extension Rule {
     static let callOffUpgrade = Rule(
         name: "call-off-upgrade",
-        why: "pg_upgrade and relinking are cancelled when the upgrade can't continue or the node stops.",
+        why:
+            "pg_upgrade and the linking of data files are cancelled "
+            + "when the upgrade can't continue or the node stops.",
         applies: { node in
             guard let job = node.jobs.foreground, !job.isCancelled, case .upgrade(let plan) = job.order
             else { return false }
@@ -19,8 +21,8 @@ extension Rule {
 
     static let abandonUpgrade = Rule(
         name: "abandon-upgrade",
-        why: "A failure or a leader change before the switch to the new version abandons the upgrade; "
-            + "the old version stays.",
+        why: "The upgrade is abandoned if a step fails or the leader changes before the switch "
+            + "to the new version.",
         applies: { $0.upgradeObstacle != nil && $0.raft.canPropose },
         action: { node in node.advanceUpgrade(to: .abandoned) { $0.failure = node.upgradeObstacle?.bounded } }
     )
@@ -83,7 +85,7 @@ extension Rule {
 
     static let rollBackVersion = Rule(
         name: "roll-back-version",
-        why: "No primary of the new version runs any more, so the cluster switches back to the old data.",
+        why: "The new version's primary has stopped, so the rollback switches the cluster to the old data.",
         applies: { $0.view.upgrade?.phase == .rollingBack && $0.isLeader && $0.raft.canPropose },
         action: { node in
             guard let document = node.document else { return .wait(nil) }
@@ -139,7 +141,7 @@ extension Node {
     /// Why this leader must abandon the undecided upgrade; nil when it need not.
     fileprivate var upgradeObstacle: String? {
         guard view.upgrade?.phase.isUndecided == true, isLeader else { return nil }
-        guard let upgrade = ledUpgrade else { return "a new leader was elected meanwhile" }
+        guard let upgrade = ledUpgrade else { return "a new leader was elected in the meantime" }
         if let lost = upgrade.awaited.lazy.compactMap({ obstacle(at: $0, upgrade) }).first { return lost }
         if let failure = upgrading.failure { return "on \(me): \(failure)" }
         switch upgrade.phase {
@@ -190,7 +192,7 @@ extension Node {
     func backlog(among awaited: [MemberID]) -> String? {
         awaited.first(where: hasMuchToReplay).map {
             "\($0) needs about \(replayTime(of: $0).roughly) to replay its WAL, "
-                + "and clients could not write meanwhile"
+                + "and clients would be unable to write during that time"
         }
     }
 

@@ -100,7 +100,9 @@ extension Node {
     /// Why an upgrade keeps this member from being promoted; nil when none does.
     var upgradeRefusal: String? {
         guard holdsOtherSystem, !mustInstall else { return nil }
-        if isReserve { return "it keeps the old data until `matriarch upgrade finish`" }
+        if isReserve {
+            return "it keeps the pre-upgrade data for a rollback, until you run `matriarch upgrade finish`"
+        }
         let change = view.upgrade?.phase == .rolledBack ? "rollback" : "upgrade"
         return "its data is from before the \(change)"
     }
@@ -178,13 +180,13 @@ extension UpgradeStatus {
         case .converting: return "pg_upgrade is running on the primary"
         case .relinking: return "the standbys are linking their data files for PostgreSQL \(to)"
         case .switched:
-            return (failure.map { "the rollback is abandoned: \($0); " } ?? "")
+            return (failure.map { "the rollback was abandoned: \($0); " } ?? "")
                 + "the cluster is on PostgreSQL \(to)"
         case .finished: return "\(name) is finished"
-        case .abandoned: return "\(name) is abandoned, and no write is lost: \(failure ?? "")"
+        case .abandoned: return "\(name) was abandoned (no write is lost): \(failure ?? "")"
         case .rollingBack:
             return "new client connections are held, and the primary is stopping for the rollback"
-        case .rolledBack: return "\(name) is rolled back: the cluster is on PostgreSQL \(from)"
+        case .rolledBack: return "\(name) was rolled back: the cluster is on PostgreSQL \(from)"
         }
     }
 }
