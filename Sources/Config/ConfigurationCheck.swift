@@ -33,7 +33,7 @@ struct ConfigurationCheck {
         let (own, issuer) = (["tls_certificate_file", "tls_key_file"], "tls_ca_key_file")
         if configuration.isSet(issuer), let other = own.first(where: { configuration.isSet($0) }) {
             let problem =
-                "cannot be combined with \(other), because it makes this node issue its own certificate; "
+                "makes this node issue its own certificate, so it cannot be combined with \(other); "
                 + "remove one of the two settings"
             return [contradiction([issuer], problem)]
         }

@@ -100,7 +100,9 @@ extension SettingKind where Value == String {
     }
 
     /// Postgres takes paths of up to 1023 bytes, and long names are made below a directory.
-    static var path: Self { path(atMost: 512, because: "the names of the files in it add to the length") }
+    static var path: Self {
+        path(atMost: 512, because: "room is needed for the names of the files in the directory")
+    }
 
     /// The path of a unix socket has at most 107 bytes, and the longest name of one is `/.s.PGSQL.65535`.
     static var socketDirectory: Self {
@@ -128,9 +130,11 @@ extension SettingKind where Value == String {
             allowed: "an absolute path",
             parse: { (text) throws(Refusal) -> String in
                 guard text.hasPrefix("/") else { throw .bad("is not an absolute path; begin it with /") }
-                guard text.count > 1 else { throw .bad("is the root directory; name a directory of its own") }
+                guard text.count > 1 else {
+                    throw .bad("is the root directory; choose a dedicated directory")
+                }
                 guard text.utf8.count <= limit else {
-                    let problem = "is \(text.utf8.count) bytes long; at most \(limit) fit, because \(reason)"
+                    let problem = "is \(text.utf8.count) bytes long; the limit is \(limit), because \(reason)"
                     throw Refusal(problem: problem)
                 }
                 return text.hasSuffix("/") ? String(text.dropLast()) : text

@@ -263,7 +263,8 @@ extension Setting {
                 """),
         Setting(
             "postgres_bin_directory", \.postgresBinDirectory, .path, in: .node, change: .nodeRestart,
-            default: "the data's version (else the newest) in /usr/lib/postgresql or /usr/pgsql-*",
+            default: "the installation in /usr/lib/postgresql or /usr/pgsql-* that matches the data "
+                + "directory's version, or else the newest installation",
             example: "/usr/lib/postgresql/15/bin",
             help: """
                 The directory that contains postgres, initdb, pg_basebackup, pg_rewind and pg_controldata.
@@ -348,7 +349,7 @@ extension Setting {
                 """),
         Setting(
             "pgbouncer_socket", \.pgbouncerSocket, SettingKind<String>.postgresSocket.orUnset, in: .ports,
-            change: .restart, default: "no PgBouncer is paused",
+            change: .restart, default: "not set, so PgBouncer is not paused",
             example: "/var/run/postgresql/.s.PGSQL.6432",
             help: """
                 The Unix socket of a PgBouncer that connects to proxy_port on this node. The agent pauses \

@@ -71,7 +71,7 @@ public enum SettingsManual {
                 "a primary without a majority stops this long before its lease expires"
             ),
             ("kill", timings.killMargin, "the guard kills that primary this long before its lease expires"),
-            ("promise", timings.promise, "a voter follows no other leader for this long after a heartbeat"),
+            ("promise", timings.promise, "after a heartbeat, a voter accepts no other leader for this long"),
             ("round trip budget", timings.roundTripBudget, "the slowest voter must answer within this time"),
             (
                 "agent restart budget", timings.agentRestartBudget,

@@ -36,13 +36,13 @@ public enum EnvelopeCodec {
         case .typeMismatch(let type, let context): "\(path(context)) is not of type \(type)"
         case .valueNotFound(let type, let context): "\(path(context)) is null instead of a \(type)"
         case .dataCorrupted(let context): "\(path(context)) cannot be understood"
-        @unknown default: "not an envelope"
+        @unknown default: "it is not a Matriarch peer message"
         }
     }
 
     private static func path(_ context: DecodingError.Context) -> String {
         let keys = context.codingPath.map(\.stringValue)
-        return keys.isEmpty ? "the envelope" : keys.joined(separator: ".")
+        return keys.isEmpty ? "the message" : keys.joined(separator: ".")
     }
 }
 

@@ -55,40 +55,40 @@ public enum RefusalReason: Hashable, Sendable, CustomStringConvertible {
     public var description: String {
         switch self {
         case .otherSecret:
-            "its cluster secret is not ours; if that node belongs to this cluster, "
+            "that node has a different cluster secret; if that node belongs to this cluster, "
                 + "copy this cluster's secret file to it"
         case .retiredSecret(let file, let node):
-            "its cluster secret was rotated and is no longer valid; if that node belongs to this cluster, "
+            "that node's cluster secret was rotated and is no longer valid; if it belongs to this cluster, "
                 + "copy \(file) from \(node) to its cluster_secret_file and restart its matriarchd"
         case .ownSecretRetired:
-            "that node reports that our cluster secret was rotated; copy its cluster_secret_file to this "
-                + "node and restart matriarchd (if that file still holds the old secret, "
-                + "that node's log shows which file to copy)"
+            "this node's cluster secret was rotated and is no longer valid, according to that node. Copy "
+                + "that node's cluster_secret_file to this node and restart matriarchd. If that file "
+                + "still holds the old secret, that node's log shows which file to copy"
         case .proofRefused(let why):
             "that node rejected this node's credentials (\(why)); both nodes need the same cluster secret, "
                 + "or certificates from the same CA"
         case .noSecret: "the other side presented no cluster secret; is it a Matriarch agent's peer port?"
         case .noCertificate: "that node presented neither this cluster's secret nor a certificate"
         case .otherCertificate(let why):
-            "its certificate is rejected: \(why); the certificate must be signed by a CA in tls_ca_file"
+            "that node's certificate was rejected: \(why); it must be signed by a CA in tls_ca_file"
         case .namesAnother(let name):
             "that node calls itself '\(name)', but its certificate has another name; "
                 + "the certificate must be issued for its node_name"
         case .revoked(let name):
-            "the certificate of '\(name)' was revoked when it was removed from the cluster; "
+            "the certificate of '\(name)' was revoked when that node was removed from the cluster; "
                 + "that node needs a certificate with a new key"
         case .otherCluster(let theirs, let ours):
-            "its cluster_name is '\(theirs)', but this node's is '\(ours)'"
+            "that node's cluster_name is '\(theirs)', but this node's is '\(ours)'"
         case .ownName(let name, let instance):
             "that node is also named '\(name)' (instance \(instance)); node_name must be unique in a cluster"
         case .otherName(let expected, let found):
             "expected node '\(expected)' at this address, but '\(found)' answered; is the address right?"
         case .otherVersions(let theirs, let ours):
-            "it speaks peer protocol \(spoken(theirs)), but this node speaks \(spoken(ours)): "
+            "that node uses peer protocol version \(spoken(theirs)), but this node uses \(spoken(ours)): "
                 + "upgrade matriarchd "
                 + (theirs.upperBound < ours.lowerBound ? "on that node" : "on this node")
                 + ", one version at a time"
-        case .malformed(let what): "it violated the peer protocol: \(what)"
+        case .malformed(let what): "that node violated the peer protocol: \(what)"
         case .tooManyLinks(let limit): "the limit of \(limit) incoming peer connections is reached"
         case .refusedByPeer(let text): "that node refused the connection: \(text)"
         }
@@ -157,19 +157,21 @@ enum Farewell {
 
     private static func seenFromThere(_ reason: RefusalReason) -> String {
         switch reason {
-        case .otherCluster(let theirs, let ours): "your cluster_name is '\(theirs)', mine is '\(ours)'"
-        case .ownName(let name, _): "I am '\(name)' myself; node_name must be unique in a cluster"
+        case .otherCluster(let theirs, let ours):
+            "this node's cluster_name is '\(theirs)', but that node's is '\(ours)'"
+        case .ownName(let name, _): "both nodes are named '\(name)'; node_name must be unique in a cluster"
         case .otherName(let expected, let found):
-            "you are '\(found)'; I expected '\(expected)' at your address"
+            "it expected node '\(expected)' at this node's address, but this node is '\(found)'"
         case .otherVersions(let theirs, let ours):
-            "you speak peer protocol \(spoken(theirs)), I speak \(spoken(ours)): upgrade matriarchd "
-                + (theirs.upperBound < ours.lowerBound ? "on your node" : "on mine")
-        case .tooManyLinks(let limit): "I have reached my limit of \(limit) incoming peer connections"
-        case .malformed(let what): "you sent \(what)"
-        case .namesAnother(let name): "you say that you are '\(name)', but your certificate has another name"
+            "this node uses peer protocol version \(spoken(theirs)), but that node uses \(spoken(ours)): "
+                + "upgrade matriarchd "
+                + (theirs.upperBound < ours.lowerBound ? "on this node" : "on that node")
+        case .tooManyLinks(let limit): "it has reached its limit of \(limit) incoming peer connections"
+        case .malformed(let what): "this node sent \(what)"
+        case .namesAnother(let name): "this node calls itself '\(name)', but its certificate has another name"
         case .retiredSecret(let file, let node):
-            "your cluster secret was rotated and is no longer valid; copy \(file) from \(node) to your "
-                + "cluster_secret_file and restart matriarchd"
+            "this node's cluster secret was rotated and is no longer valid; copy \(file) from \(node) to "
+                + "this node's cluster_secret_file and restart matriarchd"
         case .otherSecret, .ownSecretRetired, .proofRefused, .noSecret, .noCertificate, .otherCertificate,
             .revoked, .refusedByPeer:
             "\(reason)"

@@ -117,10 +117,10 @@ enum HelloError: Error, Equatable, CustomStringConvertible {
 
     var description: String {
         switch self {
-        case .missing(let field): "a hello without \(field)"
-        case .unreadable(let field): "a hello whose \(field) cannot be read"
-        case .repeated(let tag): "a hello with field \(tag) twice"
-        case .cutShort: "a hello that ends within a field"
+        case .missing(let field): "a handshake message without \(field)"
+        case .unreadable(let field): "a handshake message whose \(field) cannot be read"
+        case .repeated(let tag): "a handshake message that has field \(tag) twice"
+        case .cutShort: "a handshake message that ends within a field"
         }
     }
 }

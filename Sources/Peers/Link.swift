@@ -16,7 +16,7 @@ enum LinkEnd: Equatable, CustomStringConvertible {
         case .lost(let reason): reason
         case .refused(let reason): "\(reason)"
         case .oneself: "the address belongs to this node"
-        case .dropped: "no longer needed"
+        case .dropped: "the connection is no longer needed"
         }
     }
 }
@@ -171,7 +171,9 @@ final class Link {
         }
         guard frame.version == Frame.greetingVersion else {
             let known = Frame.greetingVersion
-            return refuse(.malformed("a hello in version \(frame.version); this node knows only \(known)"))
+            return refuse(
+                .malformed(
+                    "a handshake message of version \(frame.version); the receiver knows only \(known)"))
         }
         let hello: Hello
         do {

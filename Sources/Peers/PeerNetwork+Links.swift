@@ -45,7 +45,7 @@ extension PeerNetwork {
     /// Ends a link whose other side has not said hello by then.
     func setGreetingDeadline(of link: Link) {
         let limit = limits.handshake
-        setDeadline(of: link, limit) { $0.end(.lost("the peer sent no hello message within \(limit)")) }
+        setDeadline(of: link, limit) { $0.end(.lost("the peer did not begin the handshake within \(limit)")) }
     }
 
     private func setDeadline(of link: Link, _ limit: Duration, _ handler: @escaping (Link) -> Void) {
@@ -197,7 +197,7 @@ extension PeerNetwork: LinkOwner {
         guard dialer.isNewFailure(reason) else { return }
         var fields = [("address", "\(dialer.endpoint)"), ("reason", reason)]
         if let name = dialer.expected { fields.insert(("peer", name), at: 0) }
-        Log.info("peer not reached", fields)
+        Log.info("cannot connect to a peer", fields)
     }
 
     private func tellRefusal(_ reason: RefusalReason, at address: String) {

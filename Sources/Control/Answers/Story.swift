@@ -36,7 +36,7 @@ public struct Story: Hashable, Codable, Sendable {
         if let reason = opening.downtime?.reason { return "\(takes): \(reason)" }
         switch opening.cause {
         case .founded where opening.phases.contains { $0.name == "promoted" }:
-            return "\(new) became primary: the standby cluster is promoted"
+            return "\(new) became primary: the standby cluster was promoted"
         case .founded: return "\(new) bootstrapped the cluster and is primary"
         case .switchover: return "\(takes) in a switchover"
         case .leaderLost: return "\(takes): \(old ?? "the primary") stopped responding"

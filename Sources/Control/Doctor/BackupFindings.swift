@@ -8,7 +8,7 @@ extension StatusReport {
             upgrade == nil ? "there is no backup yet" : "there is no backup of this PostgreSQL version yet"
         let places = repositories.map { _, backup in
             let newest = backup.record?.newest.map {
-                "the newest ended at \(WallClock.iso8601(($0.ended, 0)).prefix(19))Z"
+                "the latest backup finished at \(WallClock.iso8601(($0.ended, 0)).prefix(19))Z"
             }
             return "go to \(backup.repository); \(newest ?? none)"
         }

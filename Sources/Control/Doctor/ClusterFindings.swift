@@ -32,7 +32,8 @@ extension Explanation {
         (zoneLosses ?? []).map { loss in
             let text = "if zone \(loss.zone) is lost, \(loss.text)"
             guard loss.outcome == .writesStop else { return Finding(.note, "zones", text) }
-            let remedy = "place voters in three zones, and members that can become primary in two zones"
+            let remedy =
+                "spread the voters over three zones, and the members that can become primary over two"
             return Finding(.warning, "zones", text, remedy: remedy)
         }
     }

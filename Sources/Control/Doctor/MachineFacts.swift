@@ -81,14 +81,14 @@ extension MachineFacts {
     public var findings: [Finding] {
         let found = disks.compactMap(Self.scarcity) + clock + memory + limits
         return found.isEmpty
-            ? [Finding(.ok, "machine", "disk, clock, kernel and limits are in order")] : found
+            ? [Finding(.ok, "machine", "no problems found with disk, clock, kernel or limits")] : found
     }
 
     private static func scarcity(_ disk: Disk) -> Finding? {
         guard disk.freeBytes < scarceBytes else { return nil }
         return Finding(
             disk.freeBytes < scarceBytes / 8 ? .alarm : .warning, "disk",
-            "\(disk.freeBytes.byteSize) are free for \(disk.setting) (\(disk.path))",
+            "the disk of \(disk.setting) (\(disk.path)) has \(disk.freeBytes.byteSize) free",
             remedy: Finding.fullDiskRemedy)
     }
 
@@ -129,7 +129,7 @@ extension MachineFacts {
                     .warning, "memory",
                     "/dev/shm has only \(bytes.byteSize): parallel queries can fail for "
                         + "lack of shared memory",
-                    remedy: "mount -o remount,size=1G /dev/shm; in a container --shm-size=1g"))
+                    remedy: "mount -o remount,size=1G /dev/shm; for a container, use --shm-size=1g"))
         }
         if overcommit == 1 {
             found.append(
@@ -137,9 +137,9 @@ extension MachineFacts {
                     .warning, "memory",
                     "vm.overcommit_memory is 1: the OOM killer may kill Postgres",
                     remedy:
-                        "raise vm.overcommit_ratio until CommitLimit in /proc/meminfo is well above "
-                        + "Committed_AS, or new processes will fail; then, on a standby first: sysctl "
-                        + "-w vm.overcommit_memory=2, and save both settings in /etc/sysctl.d"))
+                        "first raise vm.overcommit_ratio until CommitLimit in /proc/meminfo is well above "
+                        + "Committed_AS, or new processes will fail. Then run `sysctl -w "
+                        + "vm.overcommit_memory=2`, on a standby first. Save both settings in /etc/sysctl.d"))
         }
         return found
     }

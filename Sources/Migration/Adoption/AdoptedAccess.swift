@@ -54,7 +54,7 @@ struct AdoptedAccess {
             // systemd makes the runtime directory when the agent starts.
             if access(trial.runtimeDirectory, W_OK | X_OK) != 0 { trial.runtimeDirectory = "/tmp" }
             if let reason = try TrialServer(trial).obstacle(toLoading: client) {
-                report.lines.append("the access rules could not be tested with Postgres: \(reason)")
+                report.lines.append("Postgres could not be used to check the access rules: \(reason)")
             }
             report.lines += notes(client, own)
         } catch {

@@ -65,9 +65,9 @@ struct AdoptedRoles {
         guard let terms else { return }
         guard let found = Found(try server.ask(question).value) else {
             return report.lines += [
-                "the roles can't be read now. If a role is called \(old.adminRole) or "
-                    + "\(terms.replicationRole), the agents will take that role over: to avoid this, set "
-                    + "admin_role or replication_role to another name",
+                "Matriarch will take over any existing role named \(old.adminRole) or "
+                    + "\(terms.replicationRole), and can't check now whether such a role exists. To keep "
+                    + "your role, set admin_role or replication_role to another name",
                 terms.operatorPassword == nil
                     ? "\(operatorRole) keeps its password, if it has one" : passwordNote(hasPassword: true),
             ]
@@ -92,14 +92,14 @@ struct AdoptedRoles {
         var notes = [passwordNote(hasPassword: found.hasPassword)]
         if found.isAdminTaken {
             notes.append(
-                "the role \(old.adminRole) becomes the agent's role: a superuser that nobody else "
-                    + "can log in as")
+                "the role \(old.adminRole) will be the agent's superuser role. Only the agent "
+                    + "can log in with it")
         }
         if found.hasReplicationRole {
             notes.append(
-                "the role \(terms.replicationRole) will be reserved for cluster members, and gets "
-                    + "the cluster's password: a standby that logs in with this role gets no WAL until "
-                    + "that standby is adopted too")
+                "the role \(terms.replicationRole) will get a new password, and only cluster members "
+                    + "may use it. An existing standby that logs in with this role receives no WAL "
+                    + "until you adopt that standby too")
         }
         return notes
     }
@@ -110,8 +110,8 @@ struct AdoptedRoles {
         }
         guard hasPassword else { return "\(operatorRole) has no password, and gets one from the agent" }
         return
-            "\(operatorRole) keeps its password, which the cluster does not know. To make it "
-            + "available to `matriarch connect` and in the file operator_password, run this later: "
+            "\(operatorRole) keeps its password, but Matriarch does not know that password. To store it "
+            + "for `matriarch connect` and in the file operator_password, run this later: "
             + "matriarch password rotate operator --password-file FILE"
     }
 

@@ -117,8 +117,8 @@ struct AdoptedSettings {
             + (assigned["reserved_connections"] == nil ? 0 : number("reserved_connections"))
         if try number("max_connections") <= reserved {
             found.append(
-                "max_connections must be more than the \(reserved) connections that will be "
-                    + "reserved: raise it")
+                "max_connections is too low: raise it above \(reserved), the number of connections "
+                    + "that will be reserved")
         }
         if OperatorTLS.isTrue(assigned["db_user_namespace"]) {
             found.append(

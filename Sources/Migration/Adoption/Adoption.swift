@@ -73,8 +73,9 @@ public struct Adoption {
         }
         if server.postmaster != nil, server.session == nil {
             report.lines.append(
-                "no superuser can log in, so the settings are read from the configuration files, and "
-                    + "adopt cannot run a checkpoint to speed up the shutdown: set PGUSER and PGPASSWORD")
+                "adopt can't log in as a superuser: set PGUSER and PGPASSWORD. Without a login, it reads "
+                    + "the settings from the configuration files, and can't speed up the shutdown "
+                    + "with a checkpoint")
         }
         report.lines += try manager.leftovers()
         FormerService(server: server, settingsDirectory: Files.directory(of: settings.file)).examine(

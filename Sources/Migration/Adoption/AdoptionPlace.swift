@@ -41,8 +41,8 @@ struct AdoptionPlace {
         }
         if Files.isMountPoint(old.dataDirectory) {
             found.append(
-                "\(old.dataDirectory) is a mount point, so it could not be replaced when this node "
-                    + "is cloned again: move its files into a subdirectory on that disk, and set "
+                "\(old.dataDirectory) is a mount point, which Matriarch can't replace when it "
+                    + "clones this node. Move its files into a subdirectory on that disk, and set "
                     + "data_directory to that subdirectory")
         } else if !stays, Files.exists(to), try !canRename(from, to) {
             found.append(

@@ -129,7 +129,7 @@ struct SettingDifferences {
                 + "settings above")
         if assigned["max_slot_wal_keep_size"] == nil {
             notes.append(
-                "a slot that falls behind by more than max_slot_wal_keep_size loses its WAL: to use "
+                "a slot that falls behind by more than max_slot_wal_keep_size loses its WAL. To use "
                     + "another limit, or no limit (-1), set that parameter before you adopt")
         }
         if try now("archive_mode") != "off" {
@@ -140,7 +140,9 @@ struct SettingDifferences {
         }
         if let names = assigned["synchronous_standby_names"], !names.isEmpty {
             notes.append(
-                "commits wait for standbys now (\(names)); \(Self.waiting(in: terms.synchronousMode))")
+                "commits wait for standbys now (\(names)). After adoption, "
+                    + "\(Self.waiting(in: terms.synchronousMode))"
+            )
         }
         return notes
     }
@@ -161,7 +163,7 @@ struct SettingDifferences {
     private func portNotes() throws -> [String] {
         var notes = ["Postgres will listen on port \(instance.port) (previously \(try now("port")))"]
         if terms.proxyPort != 0 {
-            notes[0] += ". Port \(terms.proxyPort) is the proxy, which routes to the primary on every node"
+            notes[0] += ". On every node, port \(terms.proxyPort) is the proxy, which routes to the primary"
         }
         if try !["*", instance.listenAddresses].contains(now("listen_addresses")) {
             notes.append(
@@ -176,7 +178,7 @@ struct SettingDifferences {
         let clients = "clients and jobs that use a Unix socket, such as those of pg_cron,"
         if let directory = terms.proxySocketDirectory {
             return
-                "the socket of port \(terms.proxyPort) in \(directory) routes to the primary: "
+                "the socket of port \(terms.proxyPort) in \(directory) routes to the primary. As a result, "
                 + "\(clients) are checked against the access rules for 127.0.0.1, not against the "
                 + "rules of type local"
         }

@@ -46,7 +46,7 @@ struct CopyCheck {
         for other in others.sorted() {
             if let shared = own.first(where: { Files.isSame(copy.data($0), "\(other)/\($0)") }) {
                 throw refusal(
-                    "\(shared) leads to files that the data directory \(other) uses: copy those "
+                    "\(shared) points to files that the data directory \(other) also uses: copy those "
                         + "files too, and point \(copy.data(shared)) at the new copy")
             }
         }
@@ -55,7 +55,7 @@ struct CopyCheck {
         if case .success([]) = used { return }
         for path in try tablespacesInWAL() where try used.get().contains(where: { Files.isSame($0, path) }) {
             throw refusal(
-                "its WAL creates the tablespace \(path), which another data directory on this "
+                "the copy's WAL creates the tablespace \(path), which another data directory on this "
                     + "machine uses: adopt the copy on another machine, or take a new copy after the next "
                     + "checkpoint")
         }

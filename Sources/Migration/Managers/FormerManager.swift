@@ -43,7 +43,7 @@ struct FormerManager {
             sessions?.hasStandbys != false
         else { return [] }
         return [
-            "Patroni is not paused, and would promote a standby on another machine: start Patroni here "
+            "Patroni is not paused, and would promote a standby on another machine. Start Patroni here "
                 + "again, then \(Manager.patroni.remedy). If no Patroni runs anywhere, stop Postgres "
                 + "yourself first"
         ]
@@ -158,8 +158,8 @@ struct FormerManager {
         }
         if managers.contains(.repmgr), !isStandby, sessions == nil {
             warnings.append(
-                "WARNING: adopt is not connected to this Postgres, so a repmgrd on another machine "
-                    + "can't be seen. If one is running, it promotes a standby when this Postgres is "
+                "WARNING: adopt can't check for a repmgrd on another machine, because it is not "
+                    + "connected to Postgres. A running repmgrd promotes a standby when this Postgres is "
                     + "stopped, or has already done so. Before you start matriarchd, make sure that no "
                     + "repmgrd runs and that no other server is a primary")
         }

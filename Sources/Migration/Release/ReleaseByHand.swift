@@ -47,13 +47,13 @@ public struct ReleaseByHand {
             throw PostgresError.refused(
                 Self.doing,
                 "\(signOfSuccessor). Release \(names) first, and start Postgres on each. If none of "
-                    + "them is a primary, run this command again. Otherwise, first create standby.signal "
+                    + "them is a primary, run this command again. If one is, first create standby.signal "
                     + "in this node's data directory")
         }
         return [
-            "WARNING: this node was the primary when its agent last ran, and neither an agent nor "
-                + "Postgres answers on \(names). If another member was promoted since then, or is running "
-                + "where this node can't reach it, there will be two primaries",
+            "WARNING: there will be two primaries if another member was promoted, or is running "
+                + "where this node can't reach it. This node was the primary when its agent last ran, "
+                + "and neither an agent nor Postgres answers on \(names)",
             "WARNING: release the other members too, before matriarchd starts on any of them. "
                 + "Otherwise their agents would elect a new primary",
         ]
@@ -111,7 +111,7 @@ public struct ReleaseByHand {
             }
             return timeline > member.document.primary?.timeline ?? 0
                 ? "the standby on that port is on a later timeline than this node" : nil
-        } catch { return "the check whether a standby runs on that port failed (\(error))" }
+        } catch { return "this node could not check whether a standby runs on that port (\(error))" }
     }
 
     private static func answers(_ host: String, _ port: Int) -> Bool {

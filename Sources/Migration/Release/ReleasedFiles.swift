@@ -111,7 +111,8 @@ struct ReleasedFiles {
             "WAL is still archived to the backup repository, as configured in \(tool.settingsFile). "
                 + "If you move the data directory, change pg1-path in that file, or archiving fails and "
                 + "pg_wal fills up",
-            "Nothing takes or expires backups any more. Run this on the primary now, and then on a schedule: "
+            "Backups are no longer taken or expired automatically. Run this on the primary now, "
+                + "and then on a schedule: "
                 + "\(tool.program.shellWord) --config=\(tool.settingsFile.shellWord) "
                 + "--stanza=\(tool.stanza) backup",
         ]

@@ -27,7 +27,9 @@ extension Session {
         }
         if member == settings.node { return connectFromAlias(to: route.target.address) }
         guard let proxy = route.proxy else {
-            return connectFailed("the proxy of \(member) is turned off, and the access rules need it")
+            return connectFailed(
+                "the proxy of \(member) is turned off, but the access rules need it to pass on "
+                    + "the client's IP address")
         }
         guard let peer else { return end() }
         if isReplicationRole { return refuse(.replication) }
@@ -82,7 +84,7 @@ extension Session {
             guard let sent = introduction.sent else { return takeChallenge(Array(room[..<count])) }
             guard room[0] == HopRequest.accepted else {
                 let reason = String(decoding: Sockets.take(from: server.fd) ?? [], as: UTF8.self)
-                return hopFailed("declines: \(Message.shortened(reason))")
+                return hopFailed("refused the connection: \(Message.shortened(reason))")
             }
             self.introduction = nil
             worker.connectSucceeded()

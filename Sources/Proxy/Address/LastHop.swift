@@ -48,15 +48,16 @@ extension Session {
     func examineHeader(nonce: [UInt8]) {
         guard !received.isEmpty else { return }
         guard let settings = worker.hopSettings else {
-            return decline("its agent knows no access rules that depend on addresses")
+            return decline(
+                "its agent has not reported any access rules that depend on the client's IP address")
         }
         switch HopHeader.parse(received, nonce: nonce, keys: settings.keys) {
         case .incomplete: worker.noteUnfinished(self)
         case .invalid(let why): refuseHeader(why)
         case .header(let header, _) where header.member != settings.node:
-            refuseHeader("the header is for \(header.member), and this is \(settings.node)")
+            refuseHeader("the connection is meant for \(header.member), but this node is \(settings.node)")
         case .header(let header, _) where header.purpose != worker.purpose:
-            refuseHeader("the header is for another port")
+            refuseHeader("the connection is meant for another proxy port")
         case .header(let header, let length):
             received.removeFirst(length)
             (peer, arrival) = (header.client, Arrival(node: header.node, epoch: header.epoch))

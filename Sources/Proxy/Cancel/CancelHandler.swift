@@ -117,7 +117,7 @@ final class CancelHandler: @unchecked Sendable {
                     ServerConnection(server: cancel.primary.address, client: client), cancel, workers[...])
             case .client(nil): cancel.worker.decide(cancel.session, .nowhere)
             default:
-                warning.log("a cancel request is dropped: its session could not be identified")
+                warning.log("a cancel request was dropped: its session could not be identified")
                 cancel.worker.decide(cancel.session, .nowhere)
             }
         }

@@ -98,7 +98,7 @@ final class ControlSocket {
             let peer = try Sockets.peerCredentials(fd)
             if peer.uid != 0, peer.uid != getuid() {
                 Log.warning(
-                    "a control connection from another user is refused",
+                    "a control connection from another user was refused",
                     [("uid", "\(peer.uid)"), ("pid", "\(peer.pid)")])
                 send(.refused("only the user of the proxy and root may use the control socket"), to: fd)
                 close(fd)
@@ -202,7 +202,7 @@ final class ControlSocket {
         switch book.take(directive) {
         case .stale(let highest):
             Log.info(
-                "a route with an old epoch is ignored",
+                "ignored an outdated route to the primary: its epoch is old",
                 [("epoch", "\(directive.target?.epoch ?? 0)"), ("seen", "\(highest)")])
             send(.ignored("the proxy has already seen the newer epoch \(highest)"), to: fd)
         case .accepted:

@@ -97,7 +97,7 @@ public enum ProxyDirective: Hashable, Sendable {
         case .hold(let reason): reason
         case .route(let route) where now >= route.validUntil:
             "the \(route.target.name) takes no new clients now, "
-                + "or this node has not heard from it in time"
+                + "or this node has lost contact with it"
         case .route(let route): "the \(route.target.name) does not accept connections"
         }
     }

@@ -28,27 +28,29 @@ public enum SessionObstacle: String, Error, CaseIterable, Sendable {
     public var reason: String {
         switch self {
         case .passedThrough: "the proxy only relays it and does not track its state"
-        case .login: "its login can't be repeated by the proxy"
+        case .login: "its login can't be repeated by the proxy on the new primary"
         case .replication: "it is a replication connection"
         case .optedOut: "it has set \(SessionImage.optOut) to off"
-        case .transaction: "its transaction outlasts drain_timeout"
+        case .transaction: "its transaction runs longer than drain_timeout"
         case .temporaryObjects: "it has temporary objects"
         case .heldCursor: "it has a cursor WITH HOLD"
         case .advisoryLock: "it holds an advisory lock"
-        case .computedSetting: "it may have a setting whose name is computed at run time"
-        case .tooLarge: "its state exceeds the proxy's limits"
-        case .unreadable: "its state can't be read"
-        case .passwordChanged: "its password was changed"
+        case .computedSetting:
+            "it may have set a parameter whose name is computed at run time, which the proxy can't track"
+        case .tooLarge:
+            "it has more settings, prepared statements or other session state than the proxy can copy"
+        case .unreadable: "the proxy can't read its session state"
+        case .passwordChanged: "its role's password was changed"
         case .loginRefused: "the new primary refuses its login"
-        case .setting: "a setting can't be restored, or its default has changed"
-        case .statement: "a prepared statement can't be restored as it was"
+        case .setting: "one of its settings can't be restored, or that setting's default has changed"
+        case .statement: "one of its prepared statements can't be restored unchanged"
         case .notifications: "it may have missed a notification"
-        case .history: "the primary is not known to have all its commits"
+        case .history: "the new primary may be missing some of this session's commits"
         case .timeout: "no primary accepted it within proxy_hold_time"
         case .hiddenState:
-            "it may have state that Postgres does not show, such as a random seed or a loaded library"
+            "it may have set a random seed, loaded a library, or have other state that the proxy can't copy"
         case .cancelled: "its client has cancelled a statement"
-        case .rotated: "it began before the secret and the operator's password were rotated"
+        case .rotated: "it began before the cluster secret and the operator's password were rotated"
         }
     }
 

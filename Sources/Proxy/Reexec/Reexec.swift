@@ -47,7 +47,7 @@ final class Reexec {
         server.pack { [self] upgradeState in
             if var upgradeState {
                 Log.notice(
-                    "the proxy replaces itself with the binary on disk",
+                    "the proxy is restarting in place with the binary on disk",
                     [("sessions", "\(upgradeState.sessions.count)")])
                 Log.flush()
                 let error = upgradeState.hand(to: program)
@@ -57,7 +57,8 @@ final class Reexec {
             } else if giveUpAt?.isPast == false {
                 loop.after(Limit.reexecRetry) { [self] in attempt(program) }
             } else {
-                Log.warning("the upgrade of the proxy is postponed: some sessions can't be transferred")
+                Log.warning(
+                    "the upgrade of the proxy is postponed: some sessions can't be handed to the new binary")
                 giveUpAt = nil
                 loop.after(Limit.reexecPause) { [self] in begin() }
             }

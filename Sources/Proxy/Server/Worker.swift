@@ -433,7 +433,7 @@ final class Worker: @unchecked Sendable {
     func refusedHeader(from peer: SocketAddress?, _ why: String) {
         count(.malformed)
         headerWarning.log(
-            "a connection that claims to be another proxy is refused",
+            "a connection that claims to come from another proxy was refused",
             [("from", peer?.word ?? "unknown"), ("reason", why)])
     }
 
