@@ -174,7 +174,8 @@ enum Farewell {
                 + "this node's cluster_secret_file and restart matriarchd"
         case .otherSecret, .ownSecretRetired, .proofRefused, .noSecret, .noCertificate, .otherCertificate,
             .revoked, .refusedByPeer:
-            "\(reason)"
+            // These texts are written from the sender's side, so they go as a quotation.
+            "its log says \"\(reason)\""
         }
     }
 }

@@ -52,7 +52,8 @@ extension BadInput {
             let empty = try SmallDisk(at: data, kilobytes: 64)
             let (exit, words) = try lone.refusal()
             #expect(exit == .status(configurationExit))
-            #expect(words.contains("data_directory") && words.contains("a directory on the disk"), "\(words)")
+            #expect(
+                words.contains("data_directory") && words.contains("a subdirectory of the mount"), "\(words)")
             try empty.remove()
 
             try lone.foundAndStop()
@@ -61,7 +62,7 @@ extension BadInput {
             try lone.node.start()
             try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
             let told = try lone.node.command("doctor").output
-            #expect(told.contains("a disk is mounted at data_directory"), "\(told)")
+            #expect(told.contains("is a mount point, so a clone"), "\(told)")
             try lone.cluster.destroy()
         }
 

@@ -21,7 +21,7 @@ struct BackupViewTests {
             ended: 1, member: "pg2", backup: "B", target: nil, failure: "why 4")
         report.archive = ArchiveNews(upTo: nil, failure: "why 5")
         let lines = StatusView(report: report, screen: Screen(hasColours: false, width: nil)).lines
-        #expect(lines.contains("Backups go to /b; the newest ended at 2026-12-26T23:12:38Z"))
+        #expect(lines.contains("Backups go to /b; the latest backup finished at 2026-12-26T23:12:38Z"))
         for why in (1...5).map({ "why \($0)" }) {
             #expect(lines.contains { $0.hasSuffix(why) })
             #expect(report.findings.contains { $0.needsHands && $0.text.contains(why) })

@@ -138,11 +138,15 @@ import Testing
     }
 
     @Test(arguments: [
-        (["pg3": "pg2"], [String]()), (["pg3": "pg9"], ["replicatefrom=pg9: pg9 is not a member"]),
-        (["pg3": "pg3"], ["replicatefrom=pg3: a member can't replicate from itself"]),
+        (["pg3": "pg2"], [String]()),
+        (["pg3": "pg9"], ["ignoring the tag replicatefrom=pg9: pg9 is not a member"]),
+        (["pg3": "pg3"], ["ignoring the tag replicatefrom=pg3: a member can't replicate from itself"]),
         (
             ["pg3": "pg2", "pg2": "pg1"],
-            ["replicatefrom=pg2: pg2 has a replicatefrom tag too, and chains of tags are not supported"]
+            [
+                "ignoring the tag replicatefrom=pg2: pg2 has a replicatefrom tag too, and chains of tags are "
+                    + "not supported"
+            ]
         ),
     ])
     func doctorWarnsOfASourceThatIsNotFollowed(tags: [String: String], warnings: [String]) {

@@ -92,7 +92,7 @@ ENDING = {
         "insert into filled default values",
         "insert into typed values ('own.tenant')",
     ],
-    "does not show": ["select setseed(0.5)", "set seed = 0.5"],
+    "random seed": ["select setseed(0.5)", "set seed = 0.5"],
     "keep_session": [
         f"set matriarch.keep_session = '{word}'"
         for word in ("f", "N", "of", "fal", "maybe")

@@ -88,7 +88,7 @@ import Testing
         }
         #expect(one.refused.first == .otherName(expected: "pg3", found: "pg2"))
         stage.runUntil("pg2 has heard why") {
-            two.refused.contains { "\($0)".contains("I expected 'pg3'") }
+            two.refused.contains { "\($0)".contains("it expected node 'pg3'") }
         }
     }
 
@@ -152,7 +152,7 @@ import Testing
             (Frame(version: 0, kind: .hello, payload: []).encoded, "without cluster name"),
             (
                 Frame(version: 7, kind: .hello, payload: [1]).encoded,
-                "hello in version 7; this node knows "
+                "message of version 7; the receiver knows "
                     + "only 0"
             ),
         ]

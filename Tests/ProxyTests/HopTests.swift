@@ -158,7 +158,7 @@ struct HopTests {
         try last.order(.directive(Hops.route(backend, proxy: nil, epoch: 2)))
         #expect(try refusal(through: last.address).contains("not the writable primary of epoch 1"))
         try last.order(.hop(Hops.settings("pg3", backend)))
-        #expect(try refusal(through: last.address).contains("the header is for pg2, and this is pg3"))
+        #expect(try refusal(through: last.address).contains("is meant for pg2, but this node is pg3"))
     }
 
     @Test func anAttemptThatTheHoldTimeCutsShortKeepsTheReason() throws {

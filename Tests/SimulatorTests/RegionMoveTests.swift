@@ -179,7 +179,7 @@ import Testing
         #expect(!lines.isEmpty, "\(cluster.traceTail)")
         let isWarned = lines.contains { $0.contains("commits will not wait for any standby") }
         #expect(isWarned == (elsewhere == 1), "\(lines)")
-        #expect(lines.contains { $0.contains("fewer than three members vote in") }, "\(lines)")
+        #expect(lines.contains { $0.contains("will have fewer than three voters") }, "\(lines)")
     }
 
     @Test func aRegionThatIsTooFarForTheLeaseIsRefused() throws {

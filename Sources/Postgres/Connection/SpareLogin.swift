@@ -119,7 +119,7 @@ struct SpareLogin {
             if try put([], in: AccessRules.identFile(instance)) || isChanged { try postmaster.signal(SIGHUP) }
         } catch {
             Log.warning(
-                "the agent's temporary login rules can't be removed from pg_hba and pg_ident",
+                "the agent's temporary login rules can't be removed from pg_hba.conf and pg_ident.conf",
                 [("error", "\(error)")])
         }
     }

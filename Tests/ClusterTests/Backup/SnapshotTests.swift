@@ -62,14 +62,14 @@ extension RealPostgres {
                 try Tool.run(["ln", "-sfn", copy.directory + ".space", "\(copy.directory)/pg_tblspc/\(oid)"])
             }
             let early = try story.copy(story.primary, to: node, withState: false, as: "early")
-            try story.expectRefusal(early, on: node, "leads to files that the data directory")
+            try story.expectRefusal(early, on: node, "points to files that the data directory")
             try repoint(early)
-            try story.expectRefusal(early, on: node, "its WAL creates the tablespace \(space)")
+            try story.expectRefusal(early, on: node, "the copy's WAL creates the tablespace \(space)")
 
             try story.run("checkpoint")
             let late = try story.copy(story.primary, to: node, withState: false)
             try story.primary.stop()
-            try story.expectRefusal(late, on: node, "leads to files that the data directory")
+            try story.expectRefusal(late, on: node, "points to files that the data directory")
             try repoint(late)
             try node.order("adopt", late.directory)
             try story.begin(cluster, with: late)
@@ -241,7 +241,7 @@ private final class SnapshotStory {
         try Files.move(wal, to: wal + ".own")
         try expectRefusal(copy, on: node, "pg_wal is missing or empty")
         try Tool.run(["ln", "-s", primary.dataDirectory + "/pg_wal", wal])
-        try expectRefusal(copy, on: node, "pg_wal leads to files that the data directory")
+        try expectRefusal(copy, on: node, "pg_wal points to files that the data directory")
         try Files.removeDurably(wal)
         try Files.move(wal + ".own", to: wal)
     }

@@ -46,7 +46,7 @@ extension RealPostgres {
             // A member does not stream, and so gets no vote, while it changes to its cascading standby.
             try cluster.until("the plan names all members in ams") {
                 try node.order("region", "move", "ams", "--dry-run").output
-                    .contains("the votes go to pg4, pg5, pg6")
+                    .contains("the voters will be pg4, pg5, pg6")
             }
             // Its checkpoint does not end while the checkpointer is stopped.
             let session = try Session(primary.database, within: .seconds(10))

@@ -163,7 +163,7 @@ private final class Move {
         try #require(slotsBefore.count == kept.count + standbys.count, "\(slotsBefore)")
         for member in cluster.nodes.indices { try type("1. Prepare", on: member) }
         let said = try type("3. Adopt the primary", on: primary)
-        #expect(!said.contains("WARNING: Patroni") && !said.contains("can't be seen"), "\(said)")
+        #expect(!said.contains("WARNING: Patroni") && !said.contains("can't check for"), "\(said)")
         try cluster.until(.primary(is: cluster.nodes[primary].name), within: Arena.timeout)
         let streams = "select count(*) from pg_stat_replication where state = 'streaming'"
         try cluster.until("the old standbys stream through the proxy", within: Arena.timeout) {
@@ -182,7 +182,7 @@ private final class Move {
         try cluster.until(cluster.bearsALoss, within: Arena.timeout)
         #expect(try slots(primary) == kept)
         let events = try cluster.nodes[primary].order("events").output
-        #expect(events.contains("is dropped: its standby is a member now"), "\(events)")
+        #expect(events.contains("was dropped: its standby is a member now"), "\(events)")
         #expect(
             try cluster.nodes.map { try inode($0.dataDirectory) } == files, "a member has copied its data")
         for member in cluster.nodes.indices { try expectTidy(member) }

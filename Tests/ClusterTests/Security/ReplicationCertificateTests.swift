@@ -73,7 +73,7 @@ extension RealPostgres.CertificateTests {
             }
             try comeAsNew(["tls_ca_key_file": nil, "tls_certificate_file": stolen, "tls_key_file": stolen])
             try cluster.until("the agents turn it away", within: Arena.timeout) {
-                [gone, primary].allSatisfy { $0.log().contains("was revoked when it was removed") }
+                [gone, primary].allSatisfy { $0.log().contains("was revoked when that node was") }
             }
             #expect(try primary.view().member(gone.name) == nil)
             try comeAsNew([

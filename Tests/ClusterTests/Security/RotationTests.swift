@@ -71,7 +71,7 @@ extension RealPostgres {
                 #expect(try primary.command("doctor").output.contains("cp \(copy)"))
                 try spare.start()
                 try cluster.until("both sides say why the old secret is refused") {
-                    spare.log().contains("our cluster secret was rotated")
+                    spare.log().contains("this node's cluster secret was rotated")
                         && locked.log().contains("copy \(copy) from \(locked.name)")
                 }
                 try cluster.until("the links of the former secrets have ended") {
@@ -258,7 +258,7 @@ extension RealPostgres {
             }
             #expect(try node.order("secret", "rotate", "--dry-run").output.hasSuffix("Nothing was changed\n"))
             #expect(try node.order("password", "rotate", "operator", "--dry-run").output.hasPrefix("Would"))
-            #expect(try !node.order("events", "--all").output.contains("is replaced"))
+            #expect(try !node.order("events", "--all").output.contains("is being replaced"))
         }
 
         /// Rotates to a random password, and back to the one that the test's clients have.

@@ -24,7 +24,7 @@ extension RealPostgres {
 
                 try writing.run("begin; insert into notes (text) values ('late')")
                 try stage.switchOver()
-                #expect(try writing.outcome(of: "commit").contains("outlasts drain_timeout"))
+                #expect(try writing.outcome(of: "commit").contains("longer than drain_timeout"))
                 #expect(try asking.outcome(of: "select count(*) from notes") == "1")
             }
         }
@@ -149,7 +149,7 @@ extension RealPostgres {
                         try node.signalAgent(SIGUSR2)
                         try node.signal(SIGUSR2, .relay)
                         try stage.cluster.until("\(node.name)'s proxy is replaced", within: Arena.timeout) {
-                            node.log().ranges(of: "the proxy replaces itself").count == round
+                            node.log().ranges(of: "is restarting in place").count == round
                         }
                         try stage.cluster.until(stage.cluster.bearsALoss, within: Arena.timeout)
                     }
@@ -187,7 +187,7 @@ extension RealPostgres {
                 try primary.losePower()
                 try cluster.until(.primary(isNot: primary.name), seenBy: others, within: Arena.timeout)
                 #expect(try idle.outcome(of: "show app.tenant") == "kept")
-                #expect(try writing.outcome(of: "select").contains("not known to have all its commits"))
+                #expect(try writing.outcome(of: "select").contains("may be missing some of"))
             }
         }
 

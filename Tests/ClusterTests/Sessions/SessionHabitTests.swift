@@ -152,7 +152,7 @@ extension RealPostgres {
             try node.signal(SIGKILL, .postmaster)
             _ = try restart.value()
             let outcome = try writing.outcome(of: "select count(*) from notes")
-            #expect(outcome.contains("not known to have all its commits"), "\(outcome)")
+            #expect(outcome.contains("may be missing some of"), "\(outcome)")
         }
     }
 }

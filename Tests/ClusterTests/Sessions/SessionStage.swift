@@ -64,7 +64,7 @@ struct SessionStage {
 
     /// Has a node's proxy execute its program anew, as an upgrade does.
     func replaceProxy(of node: ClusterNode) throws {
-        let count = { node.log().ranges(of: "the proxy replaces itself").count }
+        let count = { node.log().ranges(of: "is restarting in place").count }
         let before = count()
         try node.signal(SIGUSR2, .relay)
         try cluster.until("\(node.name)'s proxy is replaced", within: Arena.timeout) { count() > before }

@@ -14,7 +14,7 @@ extension RealPostgres {
                     ("work_mem=much", "invalid value for parameter \"work_mem\""),
                     ("wrok_mem=64MB", "unrecognized configuration parameter"),
                     ("shared_preload_libraries=nothere", "the library nothere is not installed here"),
-                    ("port=1", "matriarchd sets it itself"),
+                    ("port=1", "matriarchd manages this setting"),
                 ] {
                     let refused = try other.command("config", "set", "log_checkpoints=off", word)
                     #expect(refused.status == 1 && refused.error.contains(said), "\(refused.error)")

@@ -60,7 +60,7 @@ extension RealPostgres {
                     wrong.status == 1 && wrong.error.contains("password authentication failed"), "\(wrong)")
                 try first.until("the plan names the slot", within: Arena.timeout) {
                     try first.nodes[0].command(try sites.demotion(of: first) + ["--dry-run"]).output
-                        .contains("the logical slots cdc are dropped")
+                        .contains("the logical slots cdc were dropped")
                 }
                 try sites.move(from: first)
                 try untilMoved(from: first, sites)
@@ -85,7 +85,7 @@ extension RealPostgres {
                     #expect(!first.nodes.contains { $0.log().contains(words) }, "\(words)")
                 }
                 #expect(
-                    try first.nodes[0].command("events").output.contains("the standby cluster is promoted"))
+                    try first.nodes[0].command("events").output.contains("the standby cluster was promoted"))
                 #expect(try !first.nodes[0].command("doctor").output.contains("on this member only"))
                 #expect(
                     try second.nodes[0].command("explain").output.contains("no member is promoted before"))

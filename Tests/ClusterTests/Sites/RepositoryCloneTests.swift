@@ -32,7 +32,7 @@ extension RealPostgres {
                 try cluster.until(cluster.isWhole, within: Arena.timeout)
 
                 try member.countTraffic(from: cluster.nodes)
-                try expect(member, in: cluster, logs: "is restored from", member.start)
+                try expect(member, in: cluster, logs: "is being restored from", member.start)
                 let isSmall = try member.countedTraffic() < 55 << 20
                 #expect(isSmall && !member.log().contains("not from the backup repository"))
 

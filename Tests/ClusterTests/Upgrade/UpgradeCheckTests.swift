@@ -97,7 +97,7 @@ extension RealPostgres {
             try node.order("access", "set", rules)
             expect(
                 try node.command(NewPostgres.upgrade + ["--dry-run"]), 1, "lacks the method radius",
-                "lacks standard_conforming_strings = off", "holds half as many locks")
+                "lacks standard_conforming_strings = off", "only half as many locks")
             try cluster.destroy()
         }
 

@@ -70,9 +70,9 @@ import Testing
         ("host all all all ldapbindpasswd=s3cret", "invalid authentication method"),
         ("host all all all ldap ldapbindpasswd=********", "is masked"),
         ("host all @none all md5", "none: the file can't be read"),
-        ("host all @/dev/null all md5", "holds no name"),
+        ("host all @/dev/null all md5", "contains no names"),
         ("@authcomment@", "placeholder of initdb's template"),
-        ("include hba", "at most 10 deep"),
+        ("include hba", "at most 10 levels deep"),
         ("include_dir none", "can't be read"),
         ("# " + String(repeating: "x", count: 32768), "at most 32768 bytes"),
     ])

@@ -7,7 +7,7 @@ import Testing
 /// Host names in access rules. PackageTests change a name's address, on a machine with its own /etc/hosts.
 struct HostNameTests {
     @Test(arguments: [
-        (".example.com", "can't be listed"), ("10.1.2", "neither a host name"), ("a*b", "neither"),
+        (".example.com", "is not supported"), ("10.1.2", "neither a host name"), ("a*b", "neither"),
     ])
     func whatIsNoHostNameIsRefused(_ name: String, _ reason: String) {
         #expect { try AccessPolicy.checked(rules: "host all all \(name) md5", ident: "") } throws: {

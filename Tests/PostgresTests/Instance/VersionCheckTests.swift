@@ -27,7 +27,9 @@ import Testing
         let room = try TemporaryDirectory("older")
         var instance = try instance(saying: "13.20", in: room)
         instance.allowsNewerVersion = true
-        #expect { try instance.checkVersion() } throws: { "\($0)".hasSuffix("13: 14 to 19 can be used") }
+        #expect { try instance.checkVersion() } throws: {
+            "\($0)".hasSuffix("13: only versions 14 to 19 can be used")
+        }
         withExtendedLifetime(room) {}
     }
 }

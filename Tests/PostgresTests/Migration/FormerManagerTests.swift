@@ -90,7 +90,7 @@ import Testing
         #expect(try place.manager().leftovers() == [], "plain Postgres had no manager")
         let manager = try place.manager(["shared_preload_libraries": libraries])
         #expect(
-            try manager.leftovers().contains { $0.contains("a repmgrd on another machine can't be seen") })
+            try manager.leftovers().contains { $0.contains("can't check for a repmgrd") })
         try manager.tidy()
         #expect(try Files.readAll(main, limit: 999) == rest)
         #expect(try Files.readText(automatic) == "shared_preload_libraries = 'auto_explain,my_repmgr'\n")
@@ -180,7 +180,7 @@ import Testing
             return try primary.complete(.tendSlots(SlotCare(goals)))
         }
         #expect(try round([member], reached: false) == "")
-        #expect(try round([member]).contains("slot b is dropped"))
+        #expect(try round([member]).contains("slot b was dropped"))
         #expect(try slots(primary) == "backup mine repmgr_slot_2 repmgr_slot_3 vault")
         let lingering = primary.postgres.selfReport(within: .seconds(30)).map { "\($0)" }
         #expect(lingering.count { $0.contains("of the former manager") } == 3, "\(lingering)")

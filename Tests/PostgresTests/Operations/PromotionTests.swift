@@ -327,7 +327,7 @@ import Testing
                 let plan = PostgresOrder.promote(PromotionPlan(timeline: 2, skip: []))
                 #expect(b.attempt(plan).reason?.contains("not armed") == true)
                 try b.arm()
-                #expect(b.attempt(plan).reason?.contains("not a frozen standby") == true)
+                #expect(b.attempt(plan).reason?.contains("has stopped receiving WAL") == true)
                 try b.perform(.freeze)
                 try b.sql("alter system set synchronous_standby_names = ''")
                 try b.sql("select pg_reload_conf()")

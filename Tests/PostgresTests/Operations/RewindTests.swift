@@ -174,7 +174,9 @@ import Testing
                 let told = Mutex<[OperationMessage]>([])
                 let context = a.context(Cancellation()) { word in told.withLock { $0.append(word) } }
                 #expect(context.outcome(of: .rewind(split.plan)).result == .done)
-                let fetched = OperationMessage.note("\(gone) is fetched from another member to rewind")
+                let fetched = OperationMessage.note(
+                    "fetching \(gone) from another member, because the "
+                        + "rewind needs it")
                 #expect(told.withLock { $0.contains(fetched) })
                 try a.perform(.startStandby(a.configuration(asPrimary: false, timeline: 3)))
                 #expect(try a.awaitSettled().timeline == 3)

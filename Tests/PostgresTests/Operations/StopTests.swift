@@ -42,7 +42,7 @@ import Testing
                 #expect(outcome.result == .done)
                 #expect(ProcessTable.entry(command.pid)?.startTime != command.startTime)
                 let words = told.withLock { "\($0)" }
-                for told in ["archive_command hangs", "confirms no WAL"] {
+                for told in ["archive_command hangs", "does not confirm the WAL"] {
                     #expect(words.contains(told), "\(words)")
                 }
                 // A clean stop: the guard is still armed, and the standby that works has the very end.

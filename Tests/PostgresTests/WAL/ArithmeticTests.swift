@@ -15,7 +15,7 @@ import Testing
             PostgresInstance.refusal(toRelease: "postgres (PostgreSQL) \(release)\n")?.description
         }
         for release in ["14.17", "15.12 (Debian 15.12-0+deb12u2)", "16.8", "17.4"] {
-            #expect(refusal(release)?.contains("or newer does not") == true, "\(release)")
+            #expect(refusal(release)?.contains("This is fixed in") == true, "\(release)")
         }
         #expect(refusal("15.12")?.contains("15.13 or newer") == true)
         for release in ["14.18", "15.13", "15.18 (Debian 15.18-0+deb12u1)", "16.9", "17.5", "18.0"] {
