@@ -53,10 +53,10 @@ public struct ManualPage: Sendable {
         }
     }
 
-    /// Every line of a block and every quotation that begins with one of these programs, as words: without
-    /// comments, what is set before and what is piped or redirected behind.
+    /// Every line of a block that is not output, and every quotation that begins with one of these programs,
+    /// as words: without comments, what is set before and what is piped or redirected behind.
     public func commands(of programs: Set<String>) -> [[String]] {
-        (blocks.flatMap(\.lines) + quotes).compactMap { line in
+        (blocks.filter { !$0.isOutput }.flatMap(\.lines) + quotes).compactMap { line in
             let code = line.split(separator: " #", maxSplits: 1, omittingEmptySubsequences: false)[0]
             let first = code.prefix { $0 != "|" && $0 != ">" }
             // Of a line that goes on, the first part is checked.

@@ -46,7 +46,7 @@ extension Rule {
     static let changeLease = primaryChange(
         "change-lease",
         why:
-            "lease_duration is being changed. A shorter lease takes effect before the change is committed.",
+            "The lease is being changed. A shorter lease takes effect before the change is committed.",
         \.nextLease
     ) { document, lease in
         (document.leaseMilliseconds, document.wantedLeaseMilliseconds) = (lease, nil)

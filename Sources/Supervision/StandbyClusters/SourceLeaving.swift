@@ -38,11 +38,7 @@ extension Node {
             look.shutdownTime.map { ["the received WAL ends with the source cluster's shutdown at \($0)"] }
             ?? []
         guard force || losses.isEmpty else {
-            let remedy =
-                look.server?.isPrimary == true
-                ? "Demote the source, or shut it down cleanly"
-                : "Let the source run until `matriarch status --check` passes on this cluster, and "
-                    + "shut it down cleanly"
+            let remedy = Node.remedyForLoss(look)
             return .refused(
                 (shutdown + losses).joined(separator: "; ") + ". \(remedy), or accept the risk with --force")
         }
@@ -71,6 +67,14 @@ extension Node {
         record(.clusterPromoted, losses.isEmpty ? .notice : .warning, told.joined(separator: "; "))
         drive(.propose(next))
         return CommandAnswer(verdict: .accepted, content: lines)
+    }
+
+    /// What an operator can do so that a promotion loses nothing.
+    private static func remedyForLoss(_ look: SourceView) -> String {
+        look.server?.isPrimary == true
+            ? "Demote the source, or shut it down cleanly"
+            : "Let the source run until `matriarch status --check` passes on this cluster, and "
+                + "shut it down cleanly"
     }
 
     /// A leader that did not stream during the shutdown gets the rest from a standby of the source.
