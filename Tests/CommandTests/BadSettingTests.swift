@@ -58,7 +58,7 @@ extension BadInput {
             Case(
                 what: "no room for a socket's path",
                 changes: ["runtime_directory": "/tmp/" + String(repeating: "r", count: 100)],
-                words: ["runtime_directory", "105 bytes", "at most 92"]),
+                words: ["runtime_directory", "105 bytes", "the limit is 92"]),
             Case(
                 what: "no Postgres binaries", changes: ["postgres_bin_directory": "/nowhere/bin"],
                 words: ["/nowhere/bin"]),

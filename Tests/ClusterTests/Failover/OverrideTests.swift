@@ -60,7 +60,7 @@ extension RealPostgres {
             #expect(done.status == 0, "\(done.output)\(done.error)")
             try cluster.until("writes go on", within: Arena.timeout) { writer.count > before + 20 }
             let twice = try left.command("quorum", "force", "--yes")
-            #expect(twice.status == 1 && twice.error.contains("leads"), "\(twice.error)")
+            #expect(twice.status == 1 && twice.error.contains("is the leader"), "\(twice.error)")
             let status = try left.command("status", "--json").output
             #expect(status.contains(#""by":"postgres on \#(left.name)""#), "\(status)")
 

@@ -17,7 +17,7 @@ import Testing
         for release in ["14.17", "15.12 (Debian 15.12-0+deb12u2)", "16.8", "17.4"] {
             #expect(refusal(release)?.contains("This is fixed in") == true, "\(release)")
         }
-        #expect(refusal("15.12")?.contains("15.13 or newer") == true)
+        #expect(refusal("15.12")?.contains("fixed in 15.13") == true)
         for release in ["14.18", "15.13", "15.18 (Debian 15.18-0+deb12u1)", "16.9", "17.5", "18.0"] {
             #expect(refusal(release) == nil, "\(release)")
         }
