@@ -25,7 +25,7 @@ struct DivergedWAL {
         if Files.exists(target) { return "the diverged WAL is in \(target) already" }
         if changesNoData(divergence, in: names) {
             return
-                "the diverged WAL of \(member) changed no data, so nothing was lost. That WAL was not saved"
+                "\(member) lost no data: the last WAL that it wrote changed no data, and was not saved"
         }
         let kept = Array(names.prefix(Int(Divergence.keptBytes / segmentBytes)))
         let bytes = UInt64(kept.count) * segmentBytes

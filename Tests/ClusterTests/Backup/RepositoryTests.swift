@@ -132,7 +132,7 @@ extension RealPostgres {
                 try Files.move("\(theirs)/\(part)/herd", to: "\(theirs)/\(part)/x")
             }
             before = try stage.listing(theirs)
-            try stage.refused(["--repository", theirs], "another cluster (stanza x)")
+            try stage.refused(["--repository", theirs], "another cluster (stanza x,")
             #expect(try stage.listing(theirs) == before)
             try first.cluster.destroy()
 

@@ -252,7 +252,7 @@ extension RealPostgres {
         func ownAddress(tls: String) throws {
             let cluster = try Arena.makeCluster(nodes: 1, settings: ["tls": tls])
             let (node, _) = try cluster.startUntilReady()
-            let tried = "a new session at \(node.address), port 5433 begins"
+            let tried = "a new session can be opened at \(node.address), port 5433"
             #expect(try node.command("checks", "--now").output.contains(tried))
             let rules = """
                 add table inet wall; add chain inet wall in { type filter hook input priority 0; }; \
@@ -322,7 +322,7 @@ extension RealPostgres {
             let force = try standby.command("quorum", "force", "--dry-run")
             #expect(!force.error.contains("majority is reachable"), "\(force)")
             try cluster.until(Condition("no leader is named") { $0.leader == nil }, seenBy: [standby])
-            #expect(try !standby.command("status").output.contains("\(primary.name) leads"))
+            #expect(try !standby.command("status").output.contains("\(primary.name) is the leader"))
         }
     }
 }

@@ -33,8 +33,11 @@ extension RealPostgres {
                     (["session_preload_libraries=absent"], "\"absent\""),
                     (["local_preload_libraries=auto_explain"], "plugins/auto_explain"),
                     (["dynamic_library_path=/opt"], "must contain $libdir"),
-                    (["jit_provider=plpgsql"], "is no JIT provider"),
-                    (["archive_library=auto_explain"], major < 15 ? "unrecognized" : "is no archive module"),
+                    (["jit_provider=plpgsql"], "is not a valid JIT provider"),
+                    (
+                        ["archive_library=auto_explain"],
+                        major < 15 ? "unrecognized" : "is not a valid archive module"
+                    ),
                     (["huge_pages=on", "shared_buffers=4000GB"], "shared memory"),
                     (["shared_buffers=4000GB"], "shared memory"),
                     (["logging_collector=on", "log_directory=/proc/absent"], "could not open log file"),

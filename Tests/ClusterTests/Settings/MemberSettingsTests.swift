@@ -18,7 +18,7 @@ extension RealPostgres {
                 try session.run("alter system set archive_timeout = '1h'")
                 let set = try primary.order("config", "set", "archive_command=cp %p /backup").output
                 #expect(
-                    set.contains("not yet in force on \(odd.name)") && !set.contains("set on all"), "\(set)")
+                    set.contains("but not in force on \(odd.name)") && !set.contains("set on all"), "\(set)")
                 let shown = try primary.order("config", "show").output
                 #expect(shown.contains("\(odd.name) has '/bin/true', set by ALTER SYSTEM"), "\(shown)")
                 let found = try primary.command("doctor").output
@@ -115,7 +115,7 @@ extension RealPostgres {
                 for words in [
                     "empties the unlogged tables of database shop: public.carts", "role elder can't log in",
                     "commits of role elder may be lost", "uses the extension gone",
-                    "session_preload_libraries names absent",
+                    "session_preload_libraries lists the library absent",
                     "only superusers can log in to database shop",
                 ] {
                     #expect(found.output.contains(words), "\(found.output)")

@@ -106,7 +106,7 @@ import Testing
                     systemIdentifier: 1, configuration: a.configuration(asPrimary: false, timeline: 1))
                 let failure = context.outcome(of: .clone(plan)).result.failure ?? ""
                 #expect(failure.contains("data_directory = '/proc'"), "\(failure)")
-                #expect(failure.contains("mount the disk at its parent directory"), "\(failure)")
+                #expect(failure.contains("a subdirectory of the mount point"), "\(failure)")
                 #expect(postgres.selfReport(within: .seconds(1)).first?.subject == "disk")
             }
         }
