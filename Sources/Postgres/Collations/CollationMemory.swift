@@ -27,10 +27,11 @@ struct CollationMemory {
         return ([Self.libcVersion] + files).joined(separator: " ") + "\n"
     }
 
-    /// False on a machine that has never been checked: nothing is known against it.
+    /// False on a machine that has never been checked: nothing is known against it. A file that can't
+    /// be read may record a failure, so it counts as outdated.
     var isOutdated: Bool {
-        guard let file = instance.collationFile, let text = try? Files.readText(file) else { return false }
-        return text != libraries
+        guard let file = instance.collationFile, Files.exists(file) else { return false }
+        return (try? Files.readText(file)) != libraries
     }
 
     /// - Parameter libraries: those with which the check has passed; nil when it has failed.

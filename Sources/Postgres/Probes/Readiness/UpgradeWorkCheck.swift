@@ -50,6 +50,7 @@ struct UpgradeWorkCheck {
         }
         let outdated = tour.results.filter { !$0.value.isEmpty }.sorted { $0.key < $1.key }
         guard let first = outdated.first else {
+            if let failure = tour.failure { throw failure.error }
             guard tour.results.count == databases.count else { return extensionUpdates }
             try RoleSetting.upgradedFrom.write(nil, by: session, until: .after(ReadinessProbe.timeout))
             return nil
