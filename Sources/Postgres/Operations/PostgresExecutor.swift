@@ -99,7 +99,9 @@ public final class PostgresExecutor {
         } catch {
             running[job] = nil
             changing.remove(job)
-            Log.error("an operation on Postgres could not be queued", [("reason", error.description)])
+            Log.error(
+                "internal error: an operation on Postgres could not be queued",
+                [("reason", error.description)])
             let report = poller.latest ?? PostgresReport(state: .starting, takenAt: .zero)
             let outcome = PostgresOutcome(result: .failed(error.description), report: report)
             Forwarder(loop: loop, handler: completion).post(outcome)
@@ -127,7 +129,8 @@ public final class PostgresExecutor {
         }
         do { try archive.thread.submit(work, then: {}) } catch {
             Log.info(
-                "this member leaves its unarchived WAL files for the primary to archive",
+                "this member could not start archiving its remaining WAL files, and leaves them for the "
+                    + "primary to archive",
                 [("reason", error.description)])
         }
     }
@@ -149,7 +152,9 @@ public final class PostgresExecutor {
             try background.thread.submit(work, then: {})
         } catch {
             // The next follow tries again.
-            Log.info("the old data directory is not removed yet", [("reason", error.description)])
+            Log.info(
+                "the removal of the old data directory could not be started; the agent will retry",
+                [("reason", error.description)])
         }
     }
 

@@ -96,9 +96,9 @@ package struct PushScript {
         var advice = ""
         if said.contains("different checksum") {
             advice =
-                "; another Postgres archives this timeline. If that server is the other site, first run "
-                + "`matriarch cluster demote` at the site whose writes you give up; otherwise stop that "
-                + "server. Then run `matriarch switchover` at the site whose writes you keep"
+                "; another Postgres archives this timeline. If that server is at your other site, first run "
+                + "`matriarch cluster demote` at the site whose writes you give up. Otherwise, stop "
+                + "that server. Then run `matriarch switchover` at the site whose writes you keep"
         } else if said.contains("FileMissingError"), said.contains("archive.info") {
             advice = PgBackRest.adviceOnEmptiness
         }

@@ -89,7 +89,8 @@ extension BackupError {
                 ? "is encrypted: give its passphrase with --passphrase-file"
                 : description.contains("cipher header invalid")
                     ? "is not encrypted, and encryption can begin only in a new repository"
-                    : "has another passphrase, and a repository's passphrase can't be changed"
+                    : "is encrypted with a different passphrase, and a repository's passphrase can't be "
+                        + "changed"
             return BackupError("\(repository.location) \(cause)", status: status)
         }
         let unreachable = "\(repository[BackupRepository.Name.endpoint] ?? "the directory") can't be reached"

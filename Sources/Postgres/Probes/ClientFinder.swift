@@ -85,7 +85,8 @@ public final class ClientFinder {
             }
         } catch {
             warning.log(
-                "the lookup of a client's session could not be queued", [("error", error.description)])
+                "internal error: the lookup of a client's session could not be queued",
+                [("error", error.description)])
             done(nil)
         }
         if let hangUp { loop.cancel(hangUp) }

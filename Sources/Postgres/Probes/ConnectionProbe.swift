@@ -81,7 +81,7 @@ public final class ConnectionProbe: Sendable {
         do {
             try AgentDatabase(instance: instance).remember(by: session, until: .after(Self.untilItEnds))
             return nil
-        } catch { return "the agent can't record the list of databases: \(error)" }
+        } catch { return "the agent can't save the list of databases that it can connect to: \(error)" }
     }
 
     private var socket: String { "\(instance.socketDirectory)/.s.PGSQL.\(instance.port)" }

@@ -82,7 +82,9 @@ final class PrimaryUpkeep: Sendable {
             let session = try Connection.open(parameters, inOneOf: [database], until: deadline)
             let statement = "alter subscription \(subscription) set (synchronous_commit = on)"
             _ = try session.query(statement, until: deadline)
-            tell("synchronous_commit was set to on for \(name), so that a failover loses none of its rows")
+            tell(
+                "synchronous_commit was set to on for \(name), so that a failover loses none of the "
+                    + "subscription's rows")
             return nil
         } catch { return "a failover may lose rows of \(name): \(error)" }
     }

@@ -22,8 +22,8 @@ struct Clone {
             let directory = instance.dataDirectory
             throw PostgresError.refused(
                 doing,
-                "\(directory) holds data from an adoption that did not create a cluster: move the "
-                    + "directory away")
+                "\(directory) holds data from an adoption (`matriarch adopt`) that did not create a "
+                    + "cluster. A clone does not overwrite this data: move the directory away")
         }
         // Nobody else may start Postgres in the old directory, or change it, meanwhile.
         if Files.isDirectory(instance.dataDirectory) {
@@ -81,8 +81,8 @@ struct Clone {
         guard !isSaved, previous.exists else { return }
         try previous.keep(because: "its diverged WAL could not be saved")
         context.note(
-            "\(instance.previousDirectory) may hold writes that the primary does not have, and stays "
-                + "until you remove it")
+            "\(instance.previousDirectory) is kept until you remove it, because this old data directory may "
+                + "hold writes that the primary does not have")
     }
 
     private func copy(_ spaces: [Tablespace], by restorer: RepositoryClone?) throws {
@@ -117,7 +117,9 @@ struct Clone {
     }
 
     private func noteFallback(_ reason: String) {
-        context.note("the clone comes from \(plan.source.member), not from the backup repository: \(reason)")
+        context.note(
+            "this member is being cloned from \(plan.source.member), not from the backup repository: "
+                + "\(reason)")
     }
 
     /// After a major upgrade or its rollback: sets data of another version aside, and takes the cluster's
@@ -200,8 +202,8 @@ struct Clone {
             guard let held = try Tablespace.contents(space.path, version: version).first else { continue }
             throw PostgresError.refused(
                 doing,
-                "the tablespace directory \(space.path) on this machine already holds \(held). No data "
-                    + "directory of this node links to it: move it away if no other server uses it"
+                "the tablespace directory \(space.path) on this machine already holds \(held). This node's "
+                    + "data does not use those files: if no other server uses them, move them away"
             )
         }
     }
@@ -221,7 +223,9 @@ struct Clone {
             context.note(try store.save(divergence, of: plan.member))
             return true
         } catch {
-            context.note("the diverged WAL could not be saved: \(error)")
+            context.note(
+                "this member's diverged WAL, which the primary does not have, could not be saved before the "
+                    + "clone: \(error)")
             return false
         }
     }
@@ -245,13 +249,14 @@ struct Clone {
         let session = try plan.source.replicationSession(from: instance, until: .after(.seconds(15)))
         let row = try session.command("IDENTIFY_SYSTEM", until: .after(.seconds(15))).first ?? []
         guard let text = row.first, let system = text.flatMap({ UInt64($0) }) else {
-            throw PostgresError.refused(doing, "the source server reports no system identifier")
+            throw PostgresError.refused(
+                doing, "the server to clone from did not report its system identifier")
         }
         guard system == plan.systemIdentifier else {
             throw PostgresError.refused(
                 doing,
-                "the source server has system identifier \(system), but this cluster "
-                    + "has \(plan.systemIdentifier)"
+                "the source server has system identifier \(system), but this cluster has "
+                    + "\(plan.systemIdentifier), so that server belongs to another cluster"
             )
         }
         let theirs = String(session.version.major)
@@ -326,7 +331,8 @@ struct Clone {
             try baseBackup.requireSoundSource()
         }
         context.note(
-            "there is no room for the old data directory beside the clone: the old one is removed first")
+            "there is no room for the old data directory and the clone together, so the old data directory "
+                + "is being removed first")
         try previous.remove(version: version)
         if try shortage() != nil, !DataDirectory.isAbsent(instance) {
             try requireRoomInItsPlace()
@@ -348,7 +354,9 @@ struct Clone {
         let system = try ControlData.read(instance, directory: directory).systemIdentifier
         guard system == plan.systemIdentifier else {
             throw PostgresError.refused(
-                doing, "the base backup has system identifier \(system), not \(plan.systemIdentifier)")
+                doing,
+                "the base backup belongs to another cluster: its system identifier is \(system), not "
+                    + "\(plan.systemIdentifier)")
         }
         // Whatever happens from here on, this directory cannot start as a primary.
         try Files.replaceDurably(directory + "/standby.signal", [])

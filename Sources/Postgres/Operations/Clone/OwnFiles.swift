@@ -24,7 +24,8 @@ struct OwnFiles {
         }
         func isMissing(_ name: String) -> Bool { !Files.exists(instance.data(name)) }
         _ = try bring { name in isMissing(name) && Self.certificates.contains(where: name.hasSuffix) }
-        guard let reason = isForeign ? "it belongs to other data" : refusal else { return [] }
+        guard let reason = isForeign ? "it was written for another cluster or another major version" : refusal
+        else { return [] }
         try Files.removeDurably(instance.data(ClusterSettingsFile.provenName))
         var aside = try bring { isMissing($0) || $0.hasSuffix(".conf") }
         if refusal != nil {

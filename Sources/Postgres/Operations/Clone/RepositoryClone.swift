@@ -59,7 +59,8 @@ struct RepositoryClone {
             !context.cancellation.isCancelled
         } onOutput: { _, lines in
             files += lines.count { $0 == UInt8(ascii: "\n") }
-            context.tell(.progress("\(files) files of the old data copied"))
+            context.tell(
+                .progress("\(files) files of the old data directory have been copied for reuse in the clone"))
         }
         guard exit?.isSuccess == true else {
             throw PostgresError.refused(Self.reusing, copy.captured(.error))
@@ -75,7 +76,7 @@ struct RepositoryClone {
             guard Set((known.tablespace ?? []).map { String($0.oid) }) == Set(spaces.map(\.oid)) else {
                 throw BackupError("tablespaces were created or dropped since backup \(backup.label)")
             }
-            let how = isDelta ? ": only the files that differ" : ""
+            let how = isDelta ? ": only the files that differ from the local data are restored" : ""
             context.note(
                 "backup \(backup.label) is being restored from \(backup.policy.repository.location)\(how)")
             try copyFiles(reader.tool, spaces, isDelta: isDelta)

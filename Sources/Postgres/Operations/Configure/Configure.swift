@@ -13,8 +13,8 @@ struct Configure {
         guard inRecovery != configuration.isPrimary else {
             throw PostgresError.refused(
                 "configuring Postgres",
-                "Postgres runs as a \(inRecovery ? "standby" : "primary"), but the cluster has assigned "
-                    + "it the other role"
+                "Postgres runs as a \(inRecovery ? "standby" : "primary"), but the cluster expects this "
+                    + "member to be a \(inRecovery ? "primary" : "standby")"
             )
         }
         let tls = TLSInstaller(context: context)
@@ -40,7 +40,9 @@ struct Configure {
             }
             do { try ReadOnlyMode(context: context, session: session).reconcile(configuration) } catch {
                 // Reads and failovers must not wait for a lock on the operator's role.
-                context.note("disk_read_only_at is not applied to all roles and sessions: \(error)")
+                context.note(
+                    "the read-only mode for a nearly full disk (disk_read_only_at) could not be updated for "
+                        + "all roles and sessions: \(error)")
             }
             return .secured(at: lsn)
         }
@@ -71,7 +73,11 @@ struct Configure {
     /// Clients do not wait for slots. Each round of `MaintainSlots` creates the missing ones.
     private func tryToReconcileSlots(_ session: Connection, _ wanted: [String], in context: OperationContext)
     {
-        attempt(orWarn: "the replication slot of a member may be missing") {
+        attempt(
+            orWarn:
+                "the members' replication slots could not be updated, so one may be missing until the next "
+                + "try"
+        ) {
             try PhysicalSlots(context: context).reconcileSlots(session, wanted)
         }
     }

@@ -25,8 +25,8 @@ struct Roles {
                 credentials.adminRole, attributes(of: credentials, session), superuser: true, session)
         {
             context.note(
-                "the role \(credentials.adminRole) was changed by hand: the role was repaired and may "
-                    + "log in as superuser again"
+                "the role \(credentials.adminRole) was changed by hand; the agent has repaired the role, so "
+                    + "it may log in as a superuser again"
             )
             session = try context.openSession()
         }
@@ -36,7 +36,8 @@ struct Roles {
         try session.resumeLogging(until: context.deadline)
         do { return try AgentDatabase(instance: instance).leave(session) } catch {
             Log.warning(
-                "the agent can't switch to another database and keeps using \(session.database)",
+                "the agent could not move its own session to another database, and stays connected to "
+                    + "\(session.database)",
                 [("error", "\(error)")])
             return session
         }
@@ -60,8 +61,8 @@ struct Roles {
             try grantRewind(session, role)
         } catch {
             context.note(
-                "the former source cluster can't be rewound using the role \(role), and would have to be "
-                    + "cloned: \(error)")
+                "the role \(role) could not be granted the privileges for pg_rewind, so the former source "
+                    + "cluster would have to be cloned instead of rewound: \(error)")
         }
     }
 
@@ -172,7 +173,9 @@ struct Roles {
         if isAccepted == true { context.verified.note(kept) }
         guard isAccepted == false else { return }
         // Clients with other roles need not wait until somebody has repaired this.
-        let failure = "the password of \(credentials.replicationRole) was set but doesn't work"
+        let failure =
+            "the password of \(credentials.replicationRole) was set, but Postgres rejected a test login "
+            + "with that password"
         context.note(failure, ifNewAbout: "passwords")
     }
 

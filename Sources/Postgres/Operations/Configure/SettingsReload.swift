@@ -56,7 +56,8 @@ struct SettingsReload {
         guard syncStandbys == expected else {
             throw PostgresError.refused(
                 "configuring Postgres",
-                "synchronous_standby_names is '\(syncStandbys)' after the reload, not '\(expected)'")
+                "synchronous_standby_names is '\(syncStandbys)' after the configuration reload, but should "
+                    + "be '\(expected)'")
         }
     }
 

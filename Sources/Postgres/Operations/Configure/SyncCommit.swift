@@ -87,7 +87,10 @@ struct SyncCommit {
     func flushed(_ session: Connection) throws -> LSN {
         let text = try session.query("select pg_current_wal_flush_lsn()", until: context.deadline).value
         guard let lsn = text.flatMap({ LSN($0) }) else {
-            throw PostgresError.refused(Self.doing, "the WAL flush position '\(text ?? "")' is not an LSN")
+            throw PostgresError.refused(
+                Self.doing,
+                "internal error: Postgres reported the WAL flush position '\(text ?? "")', which is not an "
+                    + "LSN")
         }
         return lsn
     }
@@ -172,7 +175,9 @@ struct SyncCommit {
             try context.cancellation.check(Self.doing)
             guard !limit.isPast else {
                 throw PostgresError.refused(
-                    Self.doing, "commits do not wait for standbys yet: Postgres is busy with a checkpoint")
+                    Self.doing,
+                    "synchronous replication is not in effect yet, because Postgres is busy with a "
+                        + "checkpoint")
             }
             Deadline.pause(Self.pollInterval)
         }
@@ -253,7 +258,9 @@ struct SyncCommit {
         if late.isEmpty { return }
         if let row = try sendersBehind(session, values).first {
             throw PostgresError.refused(
-                Self.doing, "the walsender of \(row[1] ?? "?") neither applies the change nor exits")
+                Self.doing,
+                "the walsender of \(row[1] ?? "?") has not applied the new synchronous_standby_names, "
+                    + "and is still running")
         }
     }
 
@@ -294,7 +301,8 @@ struct SyncCommit {
         let isUnsafe = own?[2] == "t"
         if context.verified.isNews("level", own.flatMap { isUnsafe ? describe($0) : nil }), let own {
             context.note(
-                "\(describe(own)) is overridden: with that setting, commits would not wait for standbys")
+                "the agent overrides \(describe(own)): with that setting, commits would not wait for "
+                    + "standbys")
         }
         let weak = try session.query(SynchronousSettings.weakRoles, until: context.deadline).value ?? "0"
         if context.verified.isNews("roles", weak == "0" ? nil : weak) {
@@ -356,7 +364,7 @@ struct SyncCommit {
             try SyncStandbysInForce(try context.openSession(), until: context.deadline) != before
         }
         guard isReloaded else {
-            throw PostgresError.refused(Self.doing, "Postgres does not reload its configuration")
+            throw PostgresError.refused(Self.doing, "Postgres did not reload its configuration in time")
         }
         return try context.openSession()
     }

@@ -45,6 +45,6 @@ public struct DiskRoom: Sendable {
     public var exhaustion: String? {
         // A disk that does not answer shows in the copy's own errors.
         guard isShared, let left = try? bytesLeft(), left <= reserve else { return nil }
-        return "the disk of \(path) had only \(left.byteSize) left" + belowLimit
+        return "the disk that holds \(path) had only \(left.byteSize) left" + belowLimit
     }
 }

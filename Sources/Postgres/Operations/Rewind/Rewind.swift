@@ -84,16 +84,16 @@ struct Rewind {
         let control = try ControlData.read(instance)
         guard control.systemIdentifier == plan.systemIdentifier else {
             throw Impossible(
-                "\(doing): the local data has a different system identifier, \(control.systemIdentifier)")
+                "\(doing): the local data belongs to another cluster: it has a different system identifier, "
+                    + "\(control.systemIdentifier)")
         }
         guard control.state == .shutDown || control.state == .shutDownInRecovery else {
             throw PostgresError.refused(doing, "the local Postgres was not shut down cleanly")
         }
         guard control.checkpointTimeline == plan.divergence.end.timeline else {
             throw Impossible(
-                "\(doing): the last local checkpoint is on timeline \(control.checkpointTimeline), "
-                    + "but the WAL ends on "
-                    + "\(plan.divergence.end.timeline)")
+                "\(doing): the last local checkpoint is on timeline \(control.checkpointTimeline), but the "
+                    + "local WAL ends on timeline \(plan.divergence.end.timeline)")
         }
         return control
     }
@@ -112,7 +112,8 @@ struct Rewind {
         guard timeline == plan.source.timeline else {
             throw PostgresError.refused(
                 doing,
-                "the primary's last checkpoint is on timeline \(timeline), not \(plan.source.timeline) yet")
+                "pg_rewind needs a checkpoint on timeline \(plan.source.timeline), but the primary's last "
+                    + "checkpoint is still on timeline \(timeline)")
         }
     }
 
@@ -126,7 +127,9 @@ struct Rewind {
             ).first ?? []
         guard row.count == 3, row[0] == String(plan.systemIdentifier), row[2] == "f",
             let timeline = row[1].flatMap({ Timeline($0) })
-        else { throw PostgresError.refused(doing, "the source server is not the primary of this cluster") }
+        else {
+            throw PostgresError.refused(doing, "\(plan.source.member) is not the primary of this cluster")
+        }
         return timeline
     }
 
@@ -158,7 +161,7 @@ struct Rewind {
                 guard let missing = WALNames.segment(name, segmentBytes: fetcher.segmentBytes),
                     missing.number < fork.lsn.bytes / fetcher.segmentBytes
                 else { throw Impossible("\(doing): the local WAL segment \(name) was removed") }
-                context.note("fetching \(name) from another member, because the rewind needs it")
+                context.note("fetching WAL segment \(name) from another member, because the rewind needs it")
                 try fetcher.fetch([name])
             }
         }
@@ -201,7 +204,10 @@ struct Rewind {
     private func complete(_ fetcher: WALFetcher, since begin: LSN) throws {
         let control = try ControlData.read(instance)
         guard control.state == .inRecovery, control.minimumRecovery.timeline == plan.source.timeline else {
-            throw PostgresError.refused(doing, "pg_rewind did not end on timeline \(plan.source.timeline)")
+            throw PostgresError.refused(
+                doing,
+                "after pg_rewind, the data directory is not set up to recover to the primary's timeline "
+                    + "\(plan.source.timeline)")
         }
         // Timeline 1 has no history file. An adopted standby that was promoted is rewound to it.
         let history = context.wal.history(plan.source.timeline)
@@ -210,7 +216,9 @@ struct Rewind {
             let start = LSN(String(match.1)), history != nil || plan.source.timeline == 1
         else {
             throw PostgresError.refused(
-                doing, "pg_rewind left no start position in backup_label, or no timeline history file")
+                doing,
+                "the result of pg_rewind is incomplete: the WAL start position in backup_label or the "
+                    + "timeline history file is missing")
         }
         try outlastingOutages { try fetcher.awaitFlush(of: plan.source, control.minimumRecovery.lsn) }
         let size = fetcher.segmentBytes

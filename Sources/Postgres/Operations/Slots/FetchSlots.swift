@@ -34,7 +34,9 @@ struct FetchSlots {
                 "copying logical slots of \(plan.source.member)", SlotLoading.brief(reasons))
         }
         if !reasons.isEmpty {
-            context.note("not all logical slots can be copied: \(SlotLoading.brief(reasons))")
+            context.note(
+                "some of the primary's logical slots could not be copied to this standby: "
+                    + "\(SlotLoading.brief(reasons))")
         }
         try SlotCopies(context: context).openLongSession().checkpoint { !context.cancellation.isCancelled }
     }
@@ -48,7 +50,8 @@ struct FetchSlots {
         for _ in 0..<Self.readAttempts {
             let slot = try SlotState(try file(path, session, limit: 4096) ?? [], from: path)
             guard slot.isLogical, slot.name == name else {
-                throw PostgresError.refused("reading \(path)", "the file belongs to another slot")
+                throw PostgresError.refused(
+                    "reading \(path)", "the state file belongs to a different replication slot")
             }
             let snapshot = try file(
                 "pg_logical/snapshots/\(SlotFiles.snapshotName(slot.restart))", session,
@@ -59,7 +62,9 @@ struct FetchSlots {
             let again = try SlotState(try file(path, session, limit: 4096) ?? [], from: path)
             if again.restart == slot.restart { return (slot, nil) }
         }
-        throw PostgresError.refused("reading \(path)", "the slot advances too fast to be copied")
+        throw PostgresError.refused(
+            "reading \(path)",
+            "the logical slot could not be copied, because its position changed during every attempt")
     }
 
     private func file(_ path: String, _ session: Connection, limit: Int) throws -> [UInt8]? {

@@ -64,7 +64,9 @@ package struct FormerSlots {
             guard hasJoined || (total != nil && lost.contains(slot)) else { continue }
             _ = try session.query("select pg_drop_replication_slot($1)", [slot], until: context.deadline)
             let why =
-                hasJoined ? "its standby is a member now" : "the WAL that the slot retained has been removed"
+                hasJoined
+                ? "the standby that used the slot is now a member of this cluster"
+                : "the WAL that the slot retained has been removed"
             context.note("the previous HA manager's replication slot \(slot) was dropped: \(why)")
         }
     }

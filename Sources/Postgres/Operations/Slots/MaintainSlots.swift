@@ -45,7 +45,9 @@ struct MaintainSlots {
     private func maintain(_ hold: ArchiveHold, _ slot: ArchiveSlot, _ isStandby: Bool, _ isLost: inout Bool) {
         var warning: String?
         do { try slot.maintain(hold, isStandby: isStandby, isLost: &isLost) } catch {
-            warning = "WAL that is not archived yet can't be kept on this member: \(error)"
+            warning =
+                "the replication slot that keeps unarchived WAL on this member could not be created or "
+                + "updated: \(error)"
         }
         slot.context.note(warning, ifNewAbout: ArchiveSlot.name)
     }

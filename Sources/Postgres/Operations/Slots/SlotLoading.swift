@@ -56,7 +56,9 @@ struct SlotLoading {
         }
         try SlotFiles(instance: instance).discardFetched()
         do { try assignFailoverCopies() } catch {
-            context.note("copies of failover slots may not advance: \(error)")
+            context.note(
+                "this standby's copies of the logical failover slots might fall behind the primary's slots: "
+                    + "\(error)")
         }
     }
 
@@ -84,7 +86,8 @@ struct SlotLoading {
         try record.write()
         for slot in admitted { try files.install(slot) }
         context.note(
-            "this standby loads the primary's logical slots \(SlotCopies.list(admitted.map(\.name)))")
+            "this standby is loading copies of the primary's logical slots "
+                + "\(SlotCopies.list(admitted.map(\.name)))")
     }
 
     /// With `sync_replication_slots` Postgres advances the copies of failover slots, and it must find them

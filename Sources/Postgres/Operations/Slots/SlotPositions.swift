@@ -16,11 +16,14 @@ struct SlotPositions {
     func keepingSlotPositions(_ stop: () throws -> Void) throws -> SlotReport? {
         var last: SlotReport?
         do { last = try slotsBeforeStop() } catch {
-            Log.warning("the logical slots cannot be listed before the stop", [("error", "\(error)")])
+            Log.warning(
+                "the logical slots could not be listed before Postgres was stopped", [("error", "\(error)")])
         }
         try stop()
         do { return try last.map(slotsAfterStop) } catch {
-            Log.warning("the logical slots cannot be read after the stop", [("error", "\(error)")])
+            Log.warning(
+                "the final positions of the logical slots could not be read after Postgres was stopped",
+                [("error", "\(error)")])
             return nil
         }
     }
@@ -47,7 +50,8 @@ struct SlotPositions {
             }
         } catch {
             Log.warning(
-                "consumers of logical slots may receive their last changes a second time",
+                "the positions of the logical slots could not be saved before the shutdown, so their "
+                    + "consumers may receive the last changes a second time",
                 [("error", "\(error)")])
         }
         return report

@@ -25,7 +25,7 @@ struct SlotPromotion {
                 \.name)
             try drop(
                 care.drop.filter { !synced.contains($0) }, session,
-                "they no longer existed on the last primary")
+                "they no longer existed on the previous primary")
             try drop(
                 unproven.filter { !synced.contains($0) }, session,
                 "the catalog rows that they need may have been vacuumed away")
@@ -35,8 +35,9 @@ struct SlotPromotion {
             try prepareCatchUp(after: list, session)
         } catch {
             context.note(
-                "consumers of logical slots may receive changes a second time, or find a slot that was "
-                    + "dropped: \(error)"
+                "the logical slots could not be brought up to date at the promotion. Their consumers may "
+                    + "receive changes a second time, and a slot that was dropped earlier may exist again: "
+                    + "\(error)"
             )
         }
     }

@@ -154,7 +154,9 @@ final class SourcePortWatch: Sendable {
             let answer = try knock(at: address, as: upstream.role)
             checkGap()
             if answer == .open || answer == .closing && wasDown {
-                lapse("\(address) accepted connections after replication from it had ended")
+                lapse(
+                    "the source cluster's primary \(address) still accepted connections after replication "
+                        + "from that server had ended")
                 state.withLock { $0.isLoginDue = true }
                 break
             }
@@ -191,7 +193,11 @@ final class SourcePortWatch: Sendable {
             if session.wait(for: Int16(POLLIN), until: .after(Self.interval)) { break }
             noteKnown()
             if let stream { return (address, stream.receiver) }
-            if isOver { lapse("this cluster's leader was not streaming from the source cluster's primary") }
+            if isOver {
+                lapse(
+                    "the member that replicates for this standby cluster was not streaming from the source "
+                        + "cluster's primary")
+            }
         }
         return (address, nil)
     }

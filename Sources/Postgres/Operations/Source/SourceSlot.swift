@@ -100,7 +100,7 @@ struct SourceSlot {
         } catch {
             guard error.state?.code == Self.isMissing else {
                 return Log.warning(
-                    "the replication slot on a standby of the source cluster can't be dropped",
+                    "this cluster's replication slot on a standby of the source cluster can't be dropped",
                     [("error", "\(error)")])
             }
         }

@@ -44,8 +44,8 @@ struct SurveySource {
         guard server.systemIdentifier == plan.systemIdentifier ?? server.systemIdentifier else { return view }
         guard String(session.version.major) == ours else {
             view.failure =
-                "it runs PostgreSQL \(session.version.major), and the programs in \(instance.binDirectory) "
-                + "are version \(ours)"
+                "the source server runs PostgreSQL \(session.version.major), but this member's programs in "
+                + "\(instance.binDirectory) are version \(ours)"
             return view
         }
         if plan.systemIdentifier == nil { compareLibraries(with: upstream, &view) }
@@ -54,7 +54,9 @@ struct SurveySource {
             do {
                 view.comparison = try CompareWAL(own: own, context: context).run(
                     with: (upstream, session, server), history: history)
-            } catch { view.failure = "its WAL can't be compared with this cluster's: \(error)" }
+            } catch {
+                view.failure = "the source server's WAL can't be compared with this cluster's WAL: \(error)"
+            }
         }
         guard let system = plan.systemIdentifier, follows else { return view }
         let others = answers.dropLast().filter {
@@ -128,7 +130,9 @@ struct SurveySource {
         }
         for (_, _, server) in answers
         where server.systemIdentifier != plan.systemIdentifier ?? server.systemIdentifier {
-            view.doubts.append("\(server.host) has reported a system identifier that is not this cluster's")
+            view.doubts.append(
+                "\(server.host) belongs to another cluster: it has reported a system identifier that is not "
+                    + "this cluster's")
             view.blindness = view.blindness ?? view.doubts.last
         }
         func rank(_ server: SourceView.Server) -> (Int, Int, Timeline, LSN) {
@@ -237,8 +241,8 @@ struct SurveySource {
         let rows = try session.query(question, until: .after(timeout)).cells
         guard let other = rows.first(where: { $0[1].map { $0 != ours } == true }) else { return nil }
         return
-            "its database \(other[0] ?? "") sorts text with version \(other[1] ?? "") of the C library, "
-            + "but this machine has \(ours), so indexes would be wrong here: use the same operating "
-            + "system as the source cluster"
+            "the source cluster's database \(other[0] ?? "") sorts text with version \(other[1] ?? "") of "
+            + "the C library, but this machine has \(ours). Indexes would be wrong here: use the same "
+            + "operating system as the source cluster"
     }
 }

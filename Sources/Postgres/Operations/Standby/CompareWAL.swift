@@ -19,7 +19,8 @@ struct CompareWAL {
         let answer = try SurveySource.ask(upstream, from: context.instance)
         guard answer.server.systemIdentifier == system else {
             throw PostgresError.refused(
-                "comparing WAL with \(upstream.address)", "that server has a different system identifier")
+                "comparing WAL with \(upstream.address)",
+                "that server has a different system identifier, so it belongs to another cluster")
         }
         return try run(
             with: answer, history: try answer.session.timelineHistory(of: answer.server.position.timeline))

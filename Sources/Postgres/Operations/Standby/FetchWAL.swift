@@ -48,7 +48,9 @@ struct FetchWAL {
         }
         guard goesOn else {
             throw PostgresError.refused(
-                doing, "Postgres does not replay the WAL fetched from the backup repository after \(plan.end)"
+                doing,
+                "WAL was fetched from the backup repository, but Postgres has not replayed past "
+                    + "\(plan.end)"
             )
         }
     }

@@ -20,7 +20,10 @@ struct Follow {
         let postmaster = try RunningStandby(context: context).standbyPostmaster(
             "following \(upstream.member)")
         let removed = try context.wal.removeHistories { $0 > upstream.timeline }
-        if !removed.isEmpty { context.note("removed history files newer than timeline \(upstream.timeline)") }
+        if !removed.isEmpty {
+            context.note(
+                "removed history files newer than timeline \(upstream.timeline) of the upstream server")
+        }
         let before = try? Files.readText(context.gate.serviceFile)
         // Clients of a new primary wait while its standbys make the first segment of its timeline.
         let isSparse =
@@ -106,7 +109,7 @@ struct Follow {
             let history = try session.timelineHistory(of: upstream.timeline, until: context.deadline)
             return history.branches.contains { $0.timeline == end.timeline && $0.left > end.lsn }
         } catch {
-            Log.info("the upstream's timeline history can't be read", [("error", "\(error)")])
+            Log.info("the timeline history of the upstream server can't be read", [("error", "\(error)")])
             return false
         }
     }

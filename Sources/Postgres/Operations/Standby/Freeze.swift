@@ -35,6 +35,6 @@ struct Freeze {
         if case .success(let end) = found { try closed.note(end) }
         try Launcher(context: context).startAgain()
         let end = try found.get()
-        context.note("Postgres refuses connections until it receives more WAL; its WAL ends at \(end)")
+        context.note("this standby refuses connections until it receives more WAL; its WAL ends at \(end)")
     }
 }

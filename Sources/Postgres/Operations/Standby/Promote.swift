@@ -17,8 +17,8 @@ struct Promote {
         guard state.epoch != nil else {
             throw PostgresError.refused(
                 doing,
-                "the guard (the process that fences Postgres) is not armed, so this member may not "
-                    + "run a primary")
+                "this member must not run a primary yet: its guard process, which stops a primary that "
+                    + "loses contact with the cluster, is not armed")
         }
         // A promotion can stall for one of Postgres' pauses between its attempts to get WAL.
         if try context.gate.retryQuickly() { try Postmaster.find(context.instance)?.signal(SIGHUP) }
@@ -35,8 +35,8 @@ struct Promote {
         guard report.state == .standby, let end = report.settled else {
             throw PostgresError.refused(
                 doing,
-                "Postgres must be a standby that has stopped receiving WAL, but is not (state: "
-                    + "\(report.state.rawValue))"
+                "Postgres is not ready for promotion: it must be a standby that has stopped receiving WAL "
+                    + "(current state: \(report.state.rawValue))"
             )
         }
         try context.wal.reserve(plan.timeline, from: end.timeline)
@@ -46,8 +46,8 @@ struct Promote {
         try ClosedStandby(instance: context.instance).forget()
         do { try RecycledSegments(wal: context.wal).discard(after: end) } catch {
             Log.warning(
-                "the recycled WAL segments can't be removed before the promotion, so Postgres must "
-                    + "remove them",
+                "the agent could not remove the recycled WAL segments before the promotion; Postgres will "
+                    + "remove them itself",
                 [("error", "\(error)")])
         }
         _ = try session.query("select pg_promote(false)", until: .after(.seconds(5)))
@@ -66,8 +66,8 @@ struct Promote {
         guard try Files.readText(context.settings.file).contains(ManagedSettings.placeholderName) else {
             throw PostgresError.refused(
                 doing,
-                "synchronous_standby_names does not have the placeholder value that the agent sets on "
-                    + "standbys"
+                "promotion is not safe: synchronous_standby_names does not have the placeholder value that "
+                    + "makes the first commits after a promotion wait"
             )
         }
         let postmaster = try RunningStandby(context: context).standbyPostmaster(doing)
@@ -95,9 +95,8 @@ struct Promote {
         guard syncStandbys == ManagedSettings.placeholderSyncStandbys else {
             throw PostgresError.refused(
                 doing,
-                "synchronous_standby_names is '\(syncStandbys ?? "")', not the placeholder value that "
-                    + "the agent "
-                    + "sets on standbys"
+                "promotion is not safe: synchronous_standby_names is '\(syncStandbys ?? "")', not the "
+                    + "placeholder value that makes the first commits after a promotion wait"
             )
         }
     }
@@ -138,7 +137,8 @@ struct Promote {
             "select left(pg_walfile_name(pg_current_wal_flush_lsn()), 8)", until: .after(.seconds(5))
         ).value
         guard let timeline = name.flatMap({ Timeline($0, radix: 16) }) else {
-            throw PostgresError.refused("promoting", "the new timeline can't be read")
+            throw PostgresError.refused(
+                "promoting", "Postgres did not report its new timeline after the promotion")
         }
         guard let start = context.wal.history(timeline)?.start else {
             throw PostgresError.refused(

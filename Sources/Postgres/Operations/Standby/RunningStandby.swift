@@ -19,7 +19,8 @@ struct RunningStandby {
             throw PostgresError.refused(doing, "Postgres is not running")
         }
         guard let postmaster = Postmaster(instance, pid: pid) else {
-            throw PostgresError.refused(doing, "process \(pid) is not running in \(instance.dataDirectory)")
+            throw PostgresError.refused(
+                doing, "the expected postmaster (process \(pid)) is not running in \(instance.dataDirectory)")
         }
         guard Files.exists(instance.standbySignal) else {
             throw PostgresError.refused(doing, "Postgres runs as a primary: it must be stopped first")

@@ -64,7 +64,9 @@ struct Launcher {
         let state = try context.guardEndpoint.start(
             standby: control != nil, arguments, context.gate.environment)
         guard let pid = state.postmaster else {
-            throw PostgresError.refused("starting Postgres", "the guard reports no running postmaster")
+            throw PostgresError.refused(
+                "starting Postgres",
+                "no postmaster is running after the guard process was asked to start Postgres")
         }
         let deadline = Deadline.after(Self.startTimeout)
         while !deadline.isPast, !context.cancellation.isCancelled {

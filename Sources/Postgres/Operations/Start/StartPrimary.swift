@@ -17,8 +17,8 @@ struct StartPrimary {
         guard state.epoch != nil else {
             throw PostgresError.refused(
                 "starting the primary",
-                "the guard (the process that fences Postgres) is not armed, so "
-                    + "this member may not run a primary")
+                "this member must not run a primary yet: its guard process, which stops a primary that "
+                    + "loses contact with the cluster, is not armed")
         }
         try context.requireNoOtherPostmaster("starting the primary")
         try DataDirectory.checkForStart(instance)

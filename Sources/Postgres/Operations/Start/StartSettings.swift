@@ -39,7 +39,8 @@ struct StartSettings {
             sizes.append((name, String(needed)))
             if least[name] == nil {
                 context.note(
-                    "\(name) = \(own) is lower than on the primary: this standby starts with \(needed)")
+                    "\(name) = \(own) is lower than on the primary, so this standby is being started with "
+                        + "\(needed) instead")
             }
         }
         return sizes.sorted { $0.0 < $1.0 }
@@ -95,7 +96,9 @@ struct StartSettings {
         if slots.isEmpty || instance.version.has(.logicalDecodingOnDemand) {
             return [("wal_level", "replica")]
         }
-        context.note("wal_level stays logical: there are logical slots (\(SlotCopies.list(slots)))")
+        context.note(
+            "wal_level stays logical, because Postgres would not start with a lower level while there are "
+                + "logical slots (\(SlotCopies.list(slots)))")
         return [("wal_level", "logical")]
     }
 }

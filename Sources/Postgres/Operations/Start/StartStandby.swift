@@ -16,7 +16,9 @@ struct StartStandby {
         try context.requireNoOtherPostmaster("starting the standby")
         try DataDirectory.checkForStart(instance)
         if configuration.isKnownStandby, !Files.exists(instance.standbySignal) {
-            throw Impossible("standby.signal is gone: Postgres was promoted, or started, by hand")
+            throw Impossible(
+                "standby.signal is gone from this standby's data directory: Postgres was promoted, or "
+                    + "started, by hand")
         }
         try context.gate.close()
         // Somebody may have changed the directory since.

@@ -13,7 +13,7 @@ struct TrialStart {
     /// The time for replay to reach the record at which it fails.
     private static let trialTimeout = Duration.seconds(30)
     private static let unknownReason =
-        "a second start to find the cause gave no error message: see the server log"
+        "the cause is unknown, since a test start of Postgres printed no error message: see the server log"
     private static let serverLogLimit = 4 << 20
     /// Each line begins with the kind of its process.
     private static let logging = PrivateServer.messages + [("log_line_prefix", "%b: ")]

@@ -55,7 +55,9 @@ struct Drain {
                 "clients were still active when drain_timeout expired: their sessions are terminated")
         } catch {
             // The stop that follows ends all sessions.
-            Log.warning("client sessions can't be drained before the shutdown", [("error", "\(error)")])
+            Log.warning(
+                "the agent could not wait for client transactions to finish; the shutdown will terminate "
+                    + "all sessions", [("error", "\(error)")])
         }
     }
 
@@ -71,7 +73,9 @@ struct Drain {
                 awaited = awaited.filter(Postmaster.isLoggingIn)
             }
         } catch {
-            Log.warning("can't wait for logins in progress before the shutdown", [("error", "\(error)")])
+            Log.warning(
+                "the agent could not wait for logins in progress to finish before shutting down Postgres",
+                [("error", "\(error)")])
         }
     }
 
@@ -91,7 +95,9 @@ struct Drain {
             if try StandbyFlush(standby: successor, timeout: Self.flushTimeout).wait(on: session) {
                 return .zero
             }
-            context.note("the next primary has not confirmed the last WAL, so the shutdown gets more time")
+            context.note(
+                "the standby to be promoted has not confirmed the last WAL yet, so the shutdown timeout is "
+                    + "extended")
         } catch {
             Log.warning("the WAL can't be flushed before the shutdown", [("error", "\(error)")])
         }

@@ -58,7 +58,8 @@ struct Shutdown {
             return pids.compactMap { Int32($0) }.compactMap { ProcessTable.entry($0) }
         } catch {
             Log.warning(
-                "walsenders can't be listed: the shutdown waits for every standby", [("error", "\(error)")])
+                "the walsenders could not be listed, so the shutdown will wait for every connected standby",
+                [("error", "\(error)")])
             return []
         }
     }
@@ -84,7 +85,7 @@ struct Shutdown {
             guard !(end + Self.killTimeout).isPast else {
                 throw PostgresError(
                     .timedOut, "stopping Postgres",
-                    "some of its processes can't be killed: check the disk and dmesg")
+                    "some Postgres processes can't be killed: check the disk and dmesg")
             }
             stragglers.leaveBehind()
             if nextLook.isPast {

@@ -106,7 +106,8 @@ struct Stragglers {
             hurried[command.pid] = BootClock.now()
             send(number, to: command)
         }
-        return isFirst ? "archive_command hangs and is terminated, so that Postgres can stop" : nil
+        return isFirst
+            ? "archive_command was hanging and has been terminated, so that Postgres can stop" : nil
     }
 
     private mutating func hurryWalsender(_ sender: ProcessTable.Entry, _ role: String) -> String? {
@@ -119,9 +120,8 @@ struct Stragglers {
         hurried[sender.pid] = now
         send(SIGTERM, to: sender)
         return
-            "the replication client of \(role) does not confirm the WAL sent to it: its walsender is "
-            + "terminated, so that "
-            + "Postgres can stop"
+            "the replication client of \(role) did not confirm the WAL sent to it: its walsender was "
+            + "terminated, so that Postgres can stop"
     }
 
     private func isDeaf(_ sender: ProcessTable.Entry) -> Bool {
@@ -131,7 +131,8 @@ struct Stragglers {
     private func send(_ number: Int32, to process: ProcessTable.Entry) {
         do { try ProcessHandle(process)?.signal(number) } catch {
             Log.warning(
-                "a process that delays the shutdown can't be signalled", [("reason", error.description)])
+                "the agent could not signal a process that is delaying the shutdown of Postgres",
+                [("reason", error.description)])
         }
     }
 }

@@ -49,7 +49,8 @@ private struct FileInspection {
             try storage.check()
             if storage.isMoveDue {
                 warn(
-                    "the WAL is not in wal_directory: `matriarch events` shows the cause",
+                    "the WAL has not been moved to the configured wal_directory: `matriarch events` shows "
+                        + "the cause",
                     "fix the cause, then run: matriarch restart")
             }
         } catch {
@@ -61,7 +62,7 @@ private struct FileInspection {
             || Files.isMountPoint(base)
         {
             warn(
-                "\(base) is on a separate disk: a rewind or a clone needs enough space for that "
+                "\(base) is on a separate disk, but a rewind or a clone needs space for a copy of that "
                     + "directory in \(parent)",
                 "put the whole data directory on that disk, or use a tablespace")
         }
@@ -128,9 +129,9 @@ private struct FileInspection {
             (
                 "a rewind or a clone would fail: \(path) is in a directory of Postgres, but is not a "
                     + "regular file that \(OwnUser.name) can read and write",
-                "PostgreSQL may need it, so move it away only if you are sure that it does not. Replace a "
-                    + "symbolic link with its file while the member is stopped; otherwise: "
-                    + "chown \(OwnUser.name) \(path); chmod u+rw \(path)"
+                "move the file away only if you are sure that PostgreSQL does not need it. If it is a "
+                    + "symbolic link, stop the member and replace the link with the file that it points to. "
+                    + "Otherwise: chown \(OwnUser.name) \(path); chmod u+rw \(path)"
             )
         }
     }
@@ -153,7 +154,7 @@ private struct FileInspection {
             return Finding(.warning, "files", problem, remedy: remedy)
         }
         if paths.count > Self.mostFindings {
-            let more = "more files have the same problem in \(instance.dataDirectory)"
+            let more = "more files than those listed have the same problem in \(instance.dataDirectory)"
             findings.append(
                 Finding(
                     .warning, "files", more, remedy: "fix the listed files, then run matriarch doctor again"))

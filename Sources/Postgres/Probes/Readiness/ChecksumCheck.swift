@@ -26,7 +26,10 @@ struct ChecksumCheck {
         guard let layout else { return }
         do {
             try search.advance(under: postmaster, layout, checksClone: checksClone, until: .after(Self.slice))
-        } catch { warning.log("the search for damaged pages failed", [("error", "\(error)")]) }
+        } catch {
+            warning.log(
+                "the search for pages with checksum failures could not be completed", [("error", "\(error)")])
+        }
     }
 
     /// - Parameter session: nil when none can be opened, which damage may be the cause of.

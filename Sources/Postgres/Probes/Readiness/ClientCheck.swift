@@ -73,7 +73,8 @@ struct ClientCheck {
         }
         let cause =
             error.message.contains("shared memory")
-            ? "; something removes Postgres' files in /dev/shm, as RemoveIPC in logind.conf does" : ""
+            ? "; also find out what removes Postgres' files in /dev/shm (possible cause: RemoveIPC in "
+                + "logind.conf)" : ""
         return ReadinessFault(
             .login, reason, remedy: "`matriarch restart \(member)`\(cause)", barsClients: isBroken,
             restartRepairs: true)
@@ -165,7 +166,9 @@ struct ClientCheck {
         do { hba = try Files.readText(AccessRules.hbaFile(instance)) } catch {
             let reason = "the access rules could not be checked: \(error)"
             return report.faults.append(
-                ReadinessFault(.rules, reason, remedy: "make that file readable for the agent's user"))
+                ReadinessFault(
+                    .rules, reason,
+                    remedy: "make the pg_hba file named in the error readable for the agent's user"))
         }
         guard let failure = AccessRules.failure(in: hba) else {
             return report.passed.append((.rules, "Postgres has loaded the cluster's access rules"))

@@ -51,14 +51,14 @@ struct CollationCheck {
         let fault = isPrimary ? nil : fault(affected, listing: listing)
         if isPrimary, let affected {
             let cause =
-                "a collation has changed since these indexes were built, so they may miss rows and admit "
+                "a collation has changed since these indexes were built, so they may miss rows and allow "
                 + "duplicates; \(affected.summary)"
             report.remainingWork.append(RemainingWork(.reindex, cause, remedy: listing + affected.rebuilding))
         }
         if let fault {
             report.faults.append(fault)
         } else if let gap, memory.isOutdated, needsMoreTime {
-            let reason = "its collation libraries have changed, and only \(gap)"
+            let reason = "this member's collation libraries have changed, and so far only \(gap)"
             report.faults.append(
                 ReadinessFault(
                     .pending, reason,

@@ -93,8 +93,8 @@ struct DutyCheck {
             return report.unproven.append(
                 (
                     .archive,
-                    "your own archive command or library is installed, but was not tested, because only "
-                        + "Postgres runs it"
+                    "your own archive_command or archive_library is installed, but was not tested, because "
+                        + "this check does not run it"
                 ))
         }
         report.faults.append(
@@ -107,9 +107,10 @@ struct DutyCheck {
         let row = try rows("select current_setting('max_replication_slots'), current_setting('wal_level')")[0]
         let failure: String? =
             if Int(row[0]) ?? 0 < duties.slotCount {
-                "max_replication_slots = \(row[0]), and a primary needs \(duties.slotCount)"
+                "max_replication_slots = \(row[0]) is too low: as primary, this member would need "
+                    + "\(duties.slotCount)"
             } else if !duties.plugins.isEmpty, row[1] != "logical", session.version.major < 19 {
-                "wal_level = \(row[1]), and the logical slots need 'logical'"
+                "wal_level = \(row[1]), but the logical slots need wal_level = logical"
             } else {
                 try LibraryCheck.firstError(of: duties.plugins, session).map {
                     "a logical decoding output plugin can't be loaded: \($0)"
@@ -121,7 +122,8 @@ struct DutyCheck {
                 "correct the setting or install the plugin on \(member); a changed setting needs a "
                 + "restart of Postgres",
             otherwise:
-                "there is room for \(duties.slotCount) replication slots, and their output plugins load")
+                "max_replication_slots allows the \(duties.slotCount) slots that a primary needs, and their "
+                + "output plugins can be loaded")
     }
 
     /// It does not log in, which the publisher would have to log and count.

@@ -91,7 +91,8 @@ struct LibraryCheck {
                 return [
                     ReadinessFault(
                         .libraries,
-                        "new sessions fail because of \(name) as set by \(setting.origin): \(error)",
+                        "new sessions fail to load a library in \(name), which is set by \(setting.origin): "
+                            + "\(error)",
                         remedy: Self.remedy + ", or reset the setting",
                         barsClients: setting.isGeneral && Self.refusesSessions(instance))
                 ]

@@ -58,8 +58,8 @@ struct StartCheck {
         let version = installed.firstRange(of: "(PostgreSQL) ").map { installed[$0.upperBound...] } ?? ""
         let fault = ReadinessFault(
             .programs,
-            "PostgreSQL \(version) is installed, but \(running) is still running and may fail to load "
-                + "its libraries",
+            "PostgreSQL \(version) is installed, but version \(running) is still running and may fail to "
+                + "load its libraries",
             remedy: "`matriarch restart \(member)`", restartRepairs: true)
         report.conclude(
             .programs, version == running ? [] : [fault],
