@@ -230,7 +230,8 @@ public struct Node: Sendable {
         }
         record(
             .undecided, .alarm,
-            "the agent's rules did not reach a decision (last rule: \(decision.rule)); this is a bug")
+            "internal error: the agent could not decide what to do next (last rule: \(decision.rule)); "
+                + "this is a bug")
     }
 
     private mutating func decide() -> Action {
@@ -252,7 +253,9 @@ public struct Node: Sendable {
 
     private func checkInvariants() {
         let (term, isLeader) = (raft.term, raft.isLeader)
-        invariant(isLeader == (leadership != nil), "Raft and the node disagree on whether this member leads")
+        invariant(
+            isLeader == (leadership != nil),
+            "the Raft state and the agent's state disagree on whether this member is the leader")
         store.checkInvariants(term: term)
         fence.checkInvariants(term: term)
         postgres.checkInvariants()

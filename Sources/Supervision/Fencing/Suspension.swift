@@ -31,7 +31,8 @@ extension Rule {
 
     static let suspended = Rule(
         name: "suspended",
-        why: "The lease has expired, so all Postgres processes are suspended until the lease is regained.",
+        why: "The primary's lease has expired, so all Postgres processes are suspended until the voters "
+            + "renew it.",
         remedy: "bring back a majority of the voters", applies: { $0.suspendedUntil != nil },
         action: { _ in .wait("Postgres is suspended until a majority of the voters confirms this primary") })
 }
@@ -71,7 +72,7 @@ extension Node {
         guard let epoch = armedEpoch, isPrimaryOnRecord, hasOpenLineage, epoch >= view.lineage?.epoch ?? .max
         else { return "\(me) is no longer the cluster's primary" }
         if Generation(of: epoch) != Generation(of: raft.term) { return "a new quorum was forced" }
-        if isStopping || jobs.foreground != nil { return "it has to be stopped" }
+        if isStopping || jobs.foreground != nil { return "Postgres has to be stopped" }
         if view.isDemoting { return "the cluster was demoted" }
         if switchover.isRunning { return "a switchover is under way" }
         return isHeldForUpgrade || holdsOtherSystem ? "an upgrade is under way" : nil
@@ -85,7 +86,10 @@ extension Node {
     mutating func suspensionBegan() {
         writeTrail.suspended(at: now)
         if let round = jobs.archive { emit(.cancelOrder(round.id)) }
-        record(.suspended, .warning, "Postgres on \(me) was suspended: its lease was not renewed in time")
+        record(
+            .suspended, .warning,
+            "Postgres on \(me) was suspended, because the voters did not renew its lease as primary in "
+                + "time")
     }
 
     /// Says why the guard has killed a primary by itself.
@@ -94,7 +98,10 @@ extension Node {
             jobs.foreground?.order.kind != .stop
         else { return }
         let isEarly = armed.isSuspended && now < armed.deadline + Timings.suspension
-        let why = isEarly ? "it could not be kept suspended" : "no majority has renewed its lease"
+        let why =
+            isEarly
+            ? "its lease expired, and its processes could not be kept suspended"
+            : "its lease as primary was not renewed by a majority of the voters"
         fence.killBegan(at: now)
         record(.fenced, .warning, "killing Postgres on \(me): \(why)")
     }

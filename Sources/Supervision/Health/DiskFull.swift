@@ -33,7 +33,8 @@ extension HealthReport {
 extension Rule {
     static let unwrittenRelease = Rule(
         name: "unwritten-release",
-        why: "A leader that can't write its state file can't be promoted, so it lets another member lead.",
+        why: "A leader that can't write its state file can't be promoted, so it hands the leadership to "
+            + "another member.",
         applies: { node in
             node.store.isUnwritable && node.isLeader && !node.switchover.isRunning && node.isFenced
                 && node.restartCandidate != nil
@@ -90,8 +91,8 @@ extension Node {
     }
 
     func scarcity(_ health: HealthReport) -> String {
-        "only \((health.walFreeBytes ?? 0).byteSize) are free on its WAL disk: make room before Postgres "
-            + "has to stop"
+        "only \((health.walFreeBytes ?? 0).byteSize) are free on its WAL disk: free some space, or "
+            + "Postgres will have to stop"
     }
 
     /// Why the local Postgres is not started now; nil when it may be.

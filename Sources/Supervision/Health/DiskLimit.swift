@@ -9,7 +9,7 @@ public struct FullDisk: Hashable, Codable, Sendable, CustomStringConvertible {
     /// How full it was then.
     public var percent: Int
 
-    public var description: String { "a disk of \(member) became \(percent)% full" }
+    public var description: String { "a disk on \(member) reached \(percent)% usage" }
 }
 
 extension Rule {
@@ -122,8 +122,8 @@ extension Node {
         }
         if disk.isShortOfInodes {
             return
-                "the disk of \(disk.path) has \(disk.percent)% of its inodes in use, \(disk.freeInodes) are "
-                + "free: \(Finding.fullDiskRemedy)"
+                "the disk of \(disk.path) has \(disk.percent)% of its inodes in use, and only "
+                + "\(disk.freeInodes) are free: \(Finding.fullDiskRemedy)"
         }
         var text = "the disk of \(disk.path) is \(disk.percent)% full, \(disk.freeBytes.byteSize) are free"
         if disk.percent < limit, document?.fullDisk == nil, let seconds = space.seconds(until: limit) {

@@ -58,8 +58,8 @@ extension Rule {
 
 extension Node {
     static let fullDiskAdvice =
-        ". Enlarge the disk. If the primary's data becomes small enough to fit, a standby that is neither "
-        + "delayed nor paused is cloned again"
+        ". Enlarge the disk. If the primary's data becomes small enough to fit, this standby is cloned "
+        + "again automatically, unless its replay is delayed or paused"
 
     /// The fullest disk has less room than Postgres needs for WAL. That may be the one with the tables.
     var hasFullDisk: Bool {

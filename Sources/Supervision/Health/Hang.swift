@@ -35,7 +35,7 @@ extension Node {
         if postgres.state == .unresponsive,
             now - (health.unresponsiveSince ?? now) >= settings.hangTimeout - HealthReport.timeout
         {
-            return "Postgres does not answer the agent's session"
+            return "Postgres does not answer the agent's queries"
                 + (postgres.report?.error.map { ": \($0)" } ?? "")
         }
         guard let silence = freshHealth?.connectionSilence, silence >= settings.hangTimeout,
@@ -112,13 +112,17 @@ extension Node {
 
     /// What happens to the local primary because it hangs, as text for the operator.
     var hangOutcome: String {
-        if let successor = hangSuccessor { return "it will be killed, and \(successor) takes over" }
-        if breaksLoop { return "it stays primary, because earlier failovers did not fix the problem" }
-        if isPaused { return "it stays primary, because the cluster is paused" }
-        if document?.durability.isQuorum != true, !settings.hangFailover {
-            return "it stays primary, because hang_failover is off"
+        if let successor = hangSuccessor {
+            return "Postgres will be killed, and \(successor) will take over as primary"
         }
-        return "it stays primary, because no member can take over"
+        if breaksLoop {
+            return "this member stays primary, because earlier failovers did not fix the problem"
+        }
+        if isPaused { return "this member stays primary, because the cluster is paused" }
+        if document?.durability.isQuorum != true, !settings.hangFailover {
+            return "this member stays primary, because hang_failover is off"
+        }
+        return "this member stays primary, because no other member can take over"
     }
 
     /// Why this member should not become primary now, according to the probes.

@@ -29,7 +29,8 @@ extension Node {
 
     func stalledWork() -> String? {
         slowJobs.first { standsStill($0) }.map { job in
-            "it is \(job.order.kind.activity), and has shown no progress for \(Node.standstill.roughly)"
+            "this member is \(job.order.kind.activity), but has made no progress for "
+                + "\(Node.standstill.roughly)"
                 + (job.progress.map { ": \($0)" } ?? "")
         }
     }

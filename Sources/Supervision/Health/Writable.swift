@@ -40,10 +40,12 @@ extension Node {
         if let failure = health.writes.failure {
             return "the agent's test write to Postgres failed: \(failure)"
         }
-        guard let passed = health.writes.passed else { return "no write has committed yet" }
+        guard let passed = health.writes.passed else {
+            return "the agent's first test write to the primary has not committed yet"
+        }
         return
-            "commits have been blocked for \((now - passed).milliseconds / 1000) s: the disk hangs, or "
-            + "synchronous standbys do not acknowledge"
+            "commits have been blocked for \((now - passed).milliseconds / 1000) s; possible causes: a "
+            + "hung disk, or synchronous standbys that do not acknowledge commits"
     }
 
     mutating func watchWrites() { if !wantsWriteProbe { health.writes = WriteCheck() } }

@@ -49,8 +49,8 @@ public struct Finding: Hashable, Codable, Sendable {
 
     /// The remedy for a file system of PostgreSQL or of the agent that is running out of space.
     public static let fullDiskRemedy =
-        "enlarge the file system, or remove files of other programs; never delete files in pg_wal, the data "
-        + "directory, a tablespace or state_directory"
+        "enlarge the file system, or remove files that belong to other programs. Never delete files in "
+        + "pg_wal, the data directory, a tablespace or state_directory"
 
     public static func advice(_ subject: String, _ text: String, remedy: String) -> Finding {
         var finding = Finding(.warning, subject, text, remedy: remedy)

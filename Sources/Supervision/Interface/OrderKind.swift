@@ -65,7 +65,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case .stop: "stopping Postgres"
         case .freeze: "stopping replication"
         case .follow: "starting replication"
-        case .compareWAL: "comparing its WAL with the upstream's"
+        case .compareWAL: "comparing its WAL with that of the upstream server"
         case .promote: "promoting Postgres"
         case .clone: "cloning the data directory"
         case .rewind: "rewinding the data directory"

@@ -75,7 +75,7 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     public var unpromotable: String?
     /// That reason is only that an operator has paused or delayed replay on purpose.
     public var isKeptBehind = false
-    public static let replayPaused = "its replay is paused (pg_wal_replay_resume())"
+    public static let replayPaused = "its replay is paused (resume it with pg_wal_replay_resume())"
     /// An operator has paused replay and not resumed it. That also holds while Postgres is stopped.
     public var isReplayPaused = false
     /// Postgres was started during such a pause, and replays no commit until its next start.

@@ -4,7 +4,9 @@ import Consensus
 
 extension Rule {
     static let admit = primaryChange(
-        "admit", why: "A node with the cluster's secret and name is admitted as a non-voting member.",
+        "admit",
+        why: "A node that has the cluster's secret and the same cluster name is admitted as a non-voting "
+            + "member.",
         { $0.nextAdmission }
     ) { document, member in
         document = document.admitting(member)
@@ -12,7 +14,8 @@ extension Rule {
     }
 
     static let redescribe = primaryChange(
-        "redescribe", why: "A member's address, region and tags are recorded as the member reports them.",
+        "redescribe",
+        why: "When a member reports a new address, region or tags, the cluster's configuration is updated.",
         { $0.nextDescription }
     ) { document, member in
         document = document.redescribing(member)
@@ -51,8 +54,8 @@ extension Node {
             document.instance(of: joining.id) != joining.instance,
             document.upgrade?.systems.contains(system) != true
         {
-            return "its data directory belongs to another system (\(system), this cluster's is "
-                + "\(known)): move that directory away, or point data_directory elsewhere"
+            return "its data directory belongs to another system (identifier \(system), but the cluster's "
+                + "is \(known)): move that directory away, or point data_directory elsewhere"
         }
         // After a major upgrade a clone changes the programs, and a running agent names those of its start.
         let isKnown = document.instance(of: joining.id) == joining.instance
@@ -81,7 +84,10 @@ extension Node {
         }
         guard let known = document.member(joining.id) else { return lackOfRoom(for: joining, document) }
         if known.instance == joining.instance { return refusalToChange(joining, of: sender) }
-        if known.id == me { return "\(me) is the name of the leader: give this node a node_name of its own" }
+        if known.id == me {
+            return "the name \(me) is already used by the cluster's leader: give the new node a different "
+                + "node_name"
+        }
         guard known.address != joining.address else { return nil }
         return "the name \(known.id) belongs to the machine at \(known.address): give the new node a "
             + "node_name of its own. If that machine is gone for good, free its name with `matriarch "
@@ -97,8 +103,8 @@ extension Node {
         if waiting.contains(where: { $0.id == joining.id }) { return nil }
         let members = document.members + waiting
         if members.count >= Node.memberLimit {
-            return "a cluster has \(Node.memberLimit) members at most: first remove one with `matriarch "
-                + "member remove`"
+            return "a cluster can have \(Node.memberLimit) members at most: first remove one with "
+                + "`matriarch member remove`"
         }
         guard joining.kind == .data, let capacity = postgres.report?.standbyCapacity,
             members.count(where: { $0.kind == .data }) > capacity
@@ -112,21 +118,22 @@ extension Node {
     func refusalToChange(_ described: Member, of sender: Sender) -> String? {
         guard let document, let known = document.member(described.id) else { return "it is not a member" }
         if known.kindName != described.kindName {
-            return "\(known.id) joined as \(known.kindName): to change its kind, remove the member, move "
-                + "its state files out of state_directory, and let it join again as "
-                + "\(described.kindName)"
+            return "\(known.id) joined with node_kind \(known.kindName). To change that to "
+                + "\(described.kindName), remove the member, move its state files out of "
+                + "state_directory, and let it join again"
         }
         if known.region != described.region, document.primary?.member == known.id, document.members.count > 1
         {
             return
-                "\(known.id) is the primary: run `matriarch switchover` before it moves to region "
-                + "\(described.region)"
+                "\(known.id) is the primary, so its region can't be changed to \(described.region): run "
+                + "`matriarch switchover` first"
         }
         if known.address != described.address, let heard = report(of: known.id), isReachable(known.id),
             heard.nonce != nil, heard.nonce != sender.nonce
         {
-            return "\(known.id) still answers at \(known.address) (\(heard.report.state.rawValue)): if this "
-                + "is a copy of that machine, give it a node_name of its own and an empty state_directory"
+            return "\(known.id) still answers at \(known.address) (\(heard.report.state.rawValue)). If the "
+                + "joining node is a copy of that machine, give the copy its own node_name and an "
+                + "empty state_directory"
         }
         return nil
     }

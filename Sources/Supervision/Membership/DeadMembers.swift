@@ -44,7 +44,7 @@ extension Node {
         let left = voters(of: next) ?? []
         let heard = left.filter(isReachable)
         guard heard.count > left.count / 2 + 1 else {
-            return "the remaining voters could not survive another failure"
+            return "the remaining voters would lose their majority if one more failed"
         }
         let able = heard.compactMap(next.member).count { !$0.neverLeads }
         return able < Node.fewestAbleToLead ? "only one of the remaining voters could be primary" : nil

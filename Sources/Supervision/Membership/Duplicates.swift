@@ -191,7 +191,10 @@ extension Node {
     // MARK: what operators see
 
     fileprivate var duplicateReason: String? {
-        duplicates.original.map { "this machine is a copy of \(me), which has answered at \($0.host)" }
+        duplicates.original.map {
+            "this machine is a copy of \(me): another machine with the same identity has answered at "
+                + "\($0.host)"
+        }
     }
 
     var duplicateBlockage: Explanation.Blockage? {
@@ -217,7 +220,9 @@ extension Node {
     }
 
     private func alarm(for suspect: DuplicateWatch.Suspect) -> Problem {
-        let text = "\(me) refuses the machine at \(suspect.address) as a copy of \(suspect.sender.member)"
+        let text =
+            "\(me) refuses the machine at \(suspect.address), because that machine is a copy of member "
+            + "\(suspect.sender.member)"
         return .alarm(
             .duplicateMachine, of: me.name, part: suspect.address, text, remedy: Node.duplicateRemedy)
     }
@@ -225,7 +230,8 @@ extension Node {
     private func oldMachineAlarm(_ address: String) -> Problem {
         .alarm(
             .duplicateMachine, of: me.name, part: address,
-            "\(me) has moved, and another machine answers as \(me) at its old address \(address)",
+            "\(me) has moved to a new address, but another machine with its identity still answers at the "
+                + "old address \(address)",
             remedy: "both machines may accept writes: choose one to keep, save the rows written on the "
                 + "other, and switch the other off"
         )

@@ -40,6 +40,8 @@ struct Joining: Sendable {
     mutating func admitted() { (refusal, waitingSince) = (nil, nil) }
 
     func checkInvariants() {
-        invariant(refusal == nil || answeredAt != nil, "this node is refused, and no member has answered")
+        invariant(
+            refusal == nil || answeredAt != nil,
+            "a refusal to join is recorded, although no member has answered")
     }
 }

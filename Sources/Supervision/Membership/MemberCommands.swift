@@ -17,7 +17,10 @@ extension Node {
     func changesBlocked(_ document: ClusterDocument) -> String? {
         // Being configured is enough: clients may be waiting for synchronous standbys that only a change of
         // the members can bring.
-        if !isConfigured { return "\(me) does not accept writes as primary yet (rule \(decision.rule))" }
+        if !isConfigured {
+            return
+                "\(me) does not accept writes as primary yet (the agent's current step is \(decision.rule))"
+        }
         if switchover.isRunning { return "a switchover is under way" }
         return changeUnderWay(in: document, canPropose: raft.canPropose)
     }
@@ -29,7 +32,7 @@ extension Node {
             return "an upgrade is under way"
         }
         if document.isChangingVoters || !canPropose {
-            return "another change of the cluster is being committed"
+            return "another change of the cluster's configuration is still in progress"
         }
         return document.members.first(where: \.isLeaving).map { "\($0.id) is being removed" }
     }
@@ -41,7 +44,8 @@ extension Node {
     mutating func judgeRemoval(of member: MemberID, _ document: ClusterDocument) -> CommandAnswer {
         let (answer, next) = planRemoval(of: member, document, leader: me)
         guard let next else { return answer }
-        record(.memberLeaving, .notice, "\(member) is being removed from the cluster (asked by command)")
+        record(
+            .memberLeaving, .notice, "\(member) is being removed from the cluster at an operator's request")
         drive(.propose(next))
         return answer
     }
@@ -49,7 +53,7 @@ extension Node {
     mutating func judgeVoteTaken(from member: MemberID, _ document: ClusterDocument) -> CommandAnswer {
         let (answer, next) = planDemotion(of: member, document, leader: me)
         guard let next else { return answer }
-        record(.voteTaken, .notice, "\(member) is being made a non-voter (asked by command)")
+        record(.voteTaken, .notice, "\(member) is being made a non-voter at an operator's request")
         drive(.propose(next))
         return answer
     }
@@ -152,17 +156,16 @@ extension Node {
             let others = document.voters.current.filter { $0 != me }.map(\.name)
             if view.hasZones, document.isSpread(document.voters.current) {
                 return .refused(
-                    "with more voters in the zone of \(member), losing that zone would stop "
-                        + "writes: first demote a voter of that zone (`matriarch member demote-voter "
-                        + "NODE`)")
+                    "the zone of \(member) would have so many voters that losing it would stop writes. "
+                        + "First demote a voter in that zone with `matriarch member demote-voter NODE`")
             }
             return .refused(
-                "\(document.voters.current.count + 1) voters tolerate no more failures than "
-                    + "\(document.voters.current.count): first demote "
-                    + "\(others.joined(separator: " or ")) (`matriarch member demote-voter NODE`), "
+                "\(document.voters.current.count + 1) voters would tolerate no more failures than "
+                    + "\(document.voters.current.count) do. First demote "
+                    + "\(others.joined(separator: " or ")) with `matriarch member demote-voter NODE`, "
                     + "or add one more member")
         }
-        self.record(.voteGiven, .notice, "\(member) is being made a voter (asked by command)")
+        self.record(.voteGiven, .notice, "\(member) is being made a voter at an operator's request")
         drive(.propose(next))
         let names = grown.map(\.name).joined(separator: ", ")
         return CommandAnswer(verdict: .accepted, lines: ["voters become \(names)"], target: member)
@@ -187,7 +190,7 @@ extension Node {
         // Nobody can resume a Postgres that does not run.
         if heard.role == .replica, let refusal = refusalToEndPause(of: [member]) { return refusal }
         if let reason = changesBlocked(document) { return .tryAgain(reason) }
-        self.record(.reinit, .notice, "\(member) will be cloned again (asked by command)")
+        self.record(.reinit, .notice, "\(member) will be cloned again at an operator's request")
         var next = document.changing(member) { $0.copiesAsked += 1 }
         // The other members have the leader's former history too, so each must compare its WAL.
         if member == me, hasLeftSourceHistory { next.sourceReplacements += 1 }
@@ -218,8 +221,8 @@ extension Node {
         if left.isMajority(isReachable) { return nil }
         let silent = voters.filter { !isReachable($0) }.map(\.name).joined(separator: ", ")
         let all = voters.map(\.name).joined(separator: ", ")
-        return "the voters would be \(all), and \(silent) can't be reached: no majority would be left. "
-            + "Bring the unreachable members back first"
+        return "after this change no majority of the voters (\(all)) would be reachable, because \(silent) "
+            + "can't be reached. Bring the unreachable members back first"
     }
 
     private func votersText(_ next: ClusterDocument, leader: MemberID) -> [String] {
@@ -227,7 +230,7 @@ extension Node {
         let names = voters.map(\.name).joined(separator: ", ")
         let warning =
             next.canFailOver(with: voters)
-            ? [] : ["no automatic failover after this change: too few voters remain"]
+            ? [] : ["there will be no automatic failover after this change, because too few voters remain"]
         return ["voters become \(names)"] + warning
     }
 }

@@ -69,7 +69,7 @@ extension Node {
                 now - voice.since >= listeningTime
             else {
                 return .init(
-                    reason: "two machines may be answering as \(voter)",
+                    reason: "two different machines may be using the identity of member \(voter)",
                     remedy: "if this persists, one of the two machines is a copy: shut down the copy")
             }
         }
@@ -77,9 +77,10 @@ extension Node {
         let unnamed = movedVoters.first { voter in !settings.seeds.contains { $0.host == voter.address } }
         guard let unnamed, !hasMoved else { return nil }
         return .init(
-            reason: "the peers setting on \(me) does not list \(unnamed.address)",
-            remedy: "unless that machine is a copy, add its address to peers on \(me) and restart "
-                + "matriarchd on \(me)")
+            reason: "a voter has moved to \(unnamed.address), but the peers setting on \(me) does not list "
+                + "that address",
+            remedy: "unless the machine at that address is a copy, add the address to peers on \(me) and "
+                + "restart matriarchd on \(me)")
     }
 
     /// For `explain`; nil unless a voter has moved and this member has no leader.

@@ -26,8 +26,8 @@ extension Rule {
     static let growVoters = primaryChange(
         "grow-voters",
         why:
-            "Votes go to an odd number of valid members in the primary region: as many as possible "
-            + "with the zones balanced.",
+            "The cluster keeps the largest odd number of voters that the primary region allows, spread "
+            + "evenly over its zones.",
         { $0.grownVoters }, changeVoters)
 
     private static func changeVoters(_ document: inout ClusterDocument, to next: [MemberID]) -> String {
@@ -37,8 +37,8 @@ extension Rule {
 
     static let finishVoters = Rule(
         name: "finish-voters",
-        why: "A change of voters has two steps. The first is committed, so the second now leaves only "
-            + "the new voters.",
+        why: "Changing the voters takes two steps. The first is committed, so the agent now completes the "
+            + "change.",
         applies: { $0.maintainsCluster && $0.document?.voters.isJoint == true },
         action: { node in
             guard let document = node.document, let voters = node.concludedVoters else { return .wait(nil) }

@@ -6,8 +6,8 @@ import Consensus
 extension Rule {
     static let announceRelease = Rule(
         name: "announce-release",
-        why: "After the cluster is released, the leader keeps running until all reachable members "
-            + "have stopped.",
+        why: "After the cluster is released from Matriarch, the leader keeps running until all reachable "
+            + "members have stopped.",
         applies: { $0.isReleased && $0.isLeader && !$0.isAlive && !$0.membersStillRunning.isEmpty },
         action: { node in
             let names = node.membersStillRunning.map(\.name).joined(separator: ", ")
@@ -43,7 +43,9 @@ extension Node {
         if !dryRun {
             var next = document
             (next.isReleased, next.scheduled) = (true, [])
-            record(.clusterReleased, .warning, "the cluster is released: \(me) stays the primary")
+            record(
+                .clusterReleased, .warning,
+                "the cluster is released from Matriarch's control: \(me) stays the primary")
             drive(.propose(next))
         }
         return CommandAnswer(verdict: .accepted, lines: lines, target: me)

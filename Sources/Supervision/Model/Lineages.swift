@@ -28,7 +28,7 @@ public struct Divergence: Hashable, Codable, Sendable, CustomStringConvertible {
     }
 
     public var description: String {
-        "its WAL continues to \(end), past the cluster's timeline switch at \(fork)"
+        "its WAL has diverged: it ends at \(end), but the cluster switched to a new timeline at \(fork)"
     }
 }
 

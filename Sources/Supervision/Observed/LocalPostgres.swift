@@ -84,7 +84,9 @@ struct LocalPostgres: Sendable {
     }
 
     func checkInvariants() {
-        invariant(securedAt == nil || applied != nil, "an unknown configuration counts as secured")
+        invariant(
+            securedAt == nil || applied != nil,
+            "the Postgres configuration is marked as secured, although none was applied")
         invariant(isAlive != false || state == .stopped || state == .absent, "a dead Postgres is \(state)")
     }
 }

@@ -128,7 +128,9 @@ struct PeerTable: Sendable {
     }
 
     func checkInvariants(at now: Instant) {
-        invariant(leaderHeardAt <= now, "a leader was heard in the future")
-        invariant(openBeacon == nil || beacon != nil, "a primary is open by a beacon that was never heard")
+        invariant(leaderHeardAt <= now, "the time of the leader's last message is in the future")
+        invariant(
+            openBeacon == nil || beacon != nil,
+            "a primary is recorded as accepting writes, although no heartbeat was received")
     }
 }

@@ -7,8 +7,8 @@ extension Rule {
     static let giveWay = Rule(
         name: "give-way",
         why:
-            "This member waits, so that the synchronous standbys can connect to the new primary first: "
-            + "commits need them.",
+            "This member lets the synchronous standbys connect to the new primary first, because commits "
+            + "wait for them.",
         applies: { $0.givesWay }, action: { _ in .wait("the new primary is about to accept writes") })
 
     static let deferStart = Rule(

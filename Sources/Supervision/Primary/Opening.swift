@@ -57,7 +57,7 @@ extension Node {
         }
         let timeline = document?.primary?.timeline ?? 0
         var event = newEvent(
-            .open, .notice, "\(me) takes writes as primary of term \(raft.term), timeline \(timeline)")
+            .open, .notice, "\(me) accepts writes as primary (term \(raft.term), timeline \(timeline))")
         event.phases = phases
         event.cause = cause(of: leadership)
         if view.lineage?.epoch == raft.term, leadership.primary.diedAt == nil, event.cause != .founded {
@@ -115,7 +115,9 @@ extension Node {
             let primary = document?.primary, primary.member == me, primary.epoch == epoch,
             document?.hasOpenPrimary == true
         else { return }
-        record(.reattached, .notice, "found Postgres running as primary of term \(epoch)")
+        record(
+            .reattached, .notice,
+            "the agent started and found Postgres still running as the primary (term \(epoch))")
         drive(.resume)
     }
 }

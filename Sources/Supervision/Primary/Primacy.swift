@@ -109,7 +109,8 @@ extension Node {
 
     func documentWithEpoch() -> ClusterDocument {
         guard var document = document?.fulfillingOverride() else {
-            fatalError("no document to put an epoch into")
+            fatalError(
+                "internal error: there is no cluster configuration in which to record the primary's term")
         }
         document.primary?.epoch = raft.term
         document.switchover = document.unfinishedMove(under: me)

@@ -3,7 +3,7 @@ import Consensus
 extension Rule {
     static let awaitCommit = Rule(
         name: "await-commit",
-        why: "The leader commits one change of the cluster document at a time.",
+        why: "The leader commits one change of the cluster's configuration at a time.",
         applies: { $0.isLeader && !$0.raft.canPropose && !$0.needsFreeze },
         action: { _ in .wait("a change of the cluster's configuration is being committed") })
 
@@ -22,7 +22,9 @@ extension Rule {
         why: "The last primary has every acknowledged write, so it starts again without a promotion.",
         applies: { $0.canReopen },
         action: { node in
-            .propose(node.documentWithEpoch(), "\(node.me) was the last primary and starts again")
+            .propose(
+                node.documentWithEpoch(),
+                "\(node.me) was the last primary and is being started as primary again")
         })
 
     static let spentEpoch = Rule(
@@ -37,13 +39,14 @@ extension Rule {
         action: { node in
             .release(
                 to: node.restartCandidate,
-                "\(node.me) may not write again in term \(node.raft.term) and needs a new election")
+                "\(node.me) was stopped as primary in term \(node.raft.term) and must be elected again "
+                    + "before it accepts writes")
         })
 
     static let awaitDoors = Rule(
         name: "await-doors",
-        why: "Postgres starts only after the other proxies pause their clients, which could otherwise "
-            + "read unreplicated commits.",
+        why: "Postgres starts only after the other proxies pause their clients, so that no client reads "
+            + "unreplicated commits.",
         applies: { node in
             node.holdsPrimacy && node.postgres.state == .stopped && !node.switchover.isRunning
                 && !node.unwarnedProxies.isEmpty
@@ -55,7 +58,8 @@ extension Rule {
 
     static let startPrimary = Rule(
         name: "start-primary",
-        why: "This member is the primary and its guard is armed, so Postgres must run.",
+        why: "This member is the primary and its watchdog (matriarch-guard) is active, so Postgres is "
+            + "started.",
         applies: { node in
             node.holdsPrimacy && node.postgres.state == .stopped && node.armedEpoch == node.raft.term
                 && !node.switchover.isRunning && node.postgres.report?.unusable == nil
@@ -103,7 +107,8 @@ extension Rule {
 
     static let configurePrimary = Rule(
         name: "configure-primary",
-        why: "Slots, pg_hba.conf, roles and synchronous standbys must match the cluster document.",
+        why: "Replication slots, pg_hba.conf, roles and synchronous standbys must match the cluster's "
+            + "configuration.",
         applies: { node in
             node.writesAsPrimary && node.jobs.background == nil && node.mayTry(.configure)
                 && !node.switchover.isClosed
@@ -116,7 +121,8 @@ extension Rule {
 
     static let intentPrimary = Rule(
         name: "intent-primary",
-        why: "After a restart the agent must know that this primary was already accepting clients.",
+        why: "The agent records in its state file that this primary accepts clients, so that it still "
+            + "knows after a restart.",
         applies: { $0.isOpen && $0.store.data.intent != .primary(epoch: $0.raft.term) },
         action: { node in
             var record = node.store.data
@@ -126,7 +132,8 @@ extension Rule {
 
     static let checkpointAfterPromotion = Rule(
         name: "checkpoint-after-promotion",
-        why: "pg_rewind and restarts need a checkpoint on the new timeline.",
+        why: "A checkpoint is run after a promotion, because pg_rewind and restarts need one on the new "
+            + "timeline.",
         applies: { node in
             node.isConfigured && !node.view.followsSource && node.jobs.checkpoint == nil
                 && node.leadership?.primary.isCheckpointed == false
@@ -137,10 +144,10 @@ extension Rule {
         action: { _ in .order(.checkpoint()) })
 
     static let primary = Rule(
-        name: "primary", why: "This member holds the lease and runs Postgres as the primary.",
+        name: "primary", why: "This member is the elected leader and runs Postgres as the primary.",
         remedy:
-            "fix the error that Postgres reports on that member (connect with psql to its postgres_port), "
-            + "or bring back the standbys that it waits for; the agent retries by itself",
+            "connect to that member's postgres_port with psql and fix the error that Postgres reports, or "
+            + "bring back the standbys that the member waits for. The agent retries by itself",
         applies: { $0.holdsPrimacy }, action: { _ in .wait(nil) })
 }
 

@@ -34,6 +34,8 @@ struct PrimaryRun: Sendable {
     mutating func faultOver() { lastFaultAt = nil }
 
     func checkInvariants() {
-        if let openedAt, let diedAt { invariant(diedAt <= openedAt, "a Postgres that died counts as open") }
+        if let openedAt, let diedAt {
+            invariant(diedAt <= openedAt, "Postgres is recorded as accepting writes, although it has exited")
+        }
     }
 }

@@ -146,7 +146,7 @@ struct Alarms: Sendable {
             guard let kind = ProblemKind(rawValue: key.kind), let member = key.member else { continue }
             let problem = Problem.alarm(
                 kind, of: member, part: key.part, "\(member) had this alarm before its agent was restarted",
-                remedy: "wait until the agent has repeated the check")
+                remedy: "wait until the restarted agent has checked whether the problem still exists")
             raised.append(Raised(problem, at: now))
             (raised[raised.count - 1].isInherited, revision) = (true, revision + 1)
         }

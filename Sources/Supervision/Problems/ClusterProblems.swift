@@ -37,10 +37,9 @@ extension StatusReport {
             Problem.alarm(
                 .diskReadOnly, "applications' writes are refused (disk_read_only_at): \($0)",
                 remedy:
-                    "enlarge the disks. If WAL fills them, repair WAL archiving, or the consumer of the "
-                    + "replication slot that retains the WAL. "
-                    + "Tables that you no longer need can be dropped with `matriarch connect`; DELETE "
-                    + "frees no space")
+                    "enlarge the disks. If WAL fills them, repair WAL archiving or the consumer of the "
+                    + "replication slot that retains the WAL. You can also drop unneeded tables in "
+                    + "a `matriarch connect` session. DELETE frees no space")
         }
         return [isInService ? nil : outage, full].compactMap { $0 }
     }
@@ -89,7 +88,10 @@ extension StatusReport {
     private static func problems(_ prefix: String, _ backup: BackupStatus) -> [Problem] {
         let (record, test, create) = (backup.record, backup.verification, "matriarch backup create")
         let all: [(ProblemKind, cause: String?, remedy: String)] = [
-            (.archiveGap, record?.gap, "\(create), unless `matriarch backup list` shows a running backup"),
+            (
+                .archiveGap, record?.gap,
+                "run `\(create)`, unless `matriarch backup list` shows a running backup"
+            ),
             (.backupDamaged, record?.damage, "fix what `matriarch checks` reports, then: \(create)"),
             (.backupFails, record?.failure, "fix the reported error, then: \(create)"),
             (.backupOld, record?.overdue, create),
@@ -115,7 +117,8 @@ extension StatusReport {
             found.append(
                 Problem(
                     .warning, .fewVoters,
-                    "the cluster has no automatic failover with \(voters) voter\(voters == 1 ? "" : "s")",
+                    "the cluster has no automatic failover, because it has only \(voters) "
+                        + "voter\(voters == 1 ? "" : "s")",
                     remedy:
                         "add members until there are three voters; one may be a witness "
                         + "(node_kind = 'witness')"

@@ -16,8 +16,8 @@ extension Node {
         add(
             .dataUnusable, foreignSystem ?? postgres.report?.unusable,
             foreignSystem == nil
-                ? "the agent does not touch the data directory, and continues once it is "
-                    + "usable\(reinitAdvice)"
+                ? "fix the reported problem. The agent leaves the data directory untouched, and "
+                    + "continues once the directory is usable\(reinitAdvice)"
                 : "move that directory away, or point data_directory elsewhere")
         add(.walSpaceLow, health.report.flatMap { $0.isSpaceScarce ? scarcity($0) : nil }, room)
         add(.diskFilling, diskWarning, room)
@@ -69,7 +69,7 @@ extension Node {
         else { return nil }
         return Problem.alarm(
             .workStalled, of: me.name, part: PlannedWork.stop.rawValue,
-            "\(me): its shutdown does not finish: \(decision.reason ?? postgresCondition)",
+            "the shutdown of \(me) is stuck: \(decision.reason ?? postgresCondition)",
             remedy: "check \(me) for a hung disk (dmesg), and for processes in state D"
         ).routine(for: Node.stoppingTime)
     }
@@ -84,7 +84,7 @@ extension Node {
         if wantsClone, !hasCloneTurn, jobs.failure(of: .clone) == nil { return nil }
         let why = decision.reason ?? failureText ?? postgresCondition
         return Problem.alarm(
-            .memberDown, of: me.name, "\(me) does not work as a standby: \(why)",
+            .memberDown, of: me.name, "\(me) is not working as a standby: \(why)",
             remedy: "matriarch explain \(me)"
         ).routine(for: Node.idlenessDelay)
     }

@@ -16,9 +16,9 @@ extension StatusReport {
         let name = member.name
         var problem = Problem.alarm(
             .memberLost, of: name, "\(name) is unreachable: its machine, its agent or its network is down",
-            remedy: "on \(name): systemctl status matriarchd, and check that the other members can reach "
-                + "its peer_port. If \(name) is "
-                + "gone for good: matriarch member remove \(name)", after: Self.lossDelay)
+            remedy: "run `systemctl status matriarchd` on \(name), and check that the other members can "
+                + "reach its peer_port. If \(name) is gone for good: matriarch member remove \(name)",
+            after: Self.lossDelay)
         if member.plannedWork == .stop {
             problem = .alarm(
                 .memberStopped, of: name, "\(name) was shut down, and has not come back",
@@ -92,7 +92,8 @@ extension StatusReport {
         return Problem(
             .warning, .tagUnfollowed, of: member.name,
             "\(member.name): ignoring the tag replicatefrom=\(name): \(why)",
-            remedy: "change tags in matriarch.conf on \(member.name), and reload matriarchd there")
+            remedy: "correct the tags setting in matriarch.conf on \(member.name), and reload matriarchd on "
+                + "that node")
     }
 }
 

@@ -89,15 +89,19 @@ public enum ProblemKind: String, CaseIterable, Sendable {
         case .walSpaceLow: (.walSpaceAgain, "the WAL disk of \(subject) has free space again")
         case .diskFilling: (.diskSpaceAgain, "the disks of \(subject) have free space again")
         case .failoverLoop:
-            (.failoverLoopOver, "the failover loop on \(subject) is over: failover is back on")
+            (
+                .failoverLoopOver,
+                "the repeated Postgres failures have stopped on \(subject): automatic failover is "
+                    + "enabled again"
+            )
         case .postgresHung: (.postgresAnswers, "Postgres on \(subject) no longer hangs")
         case .stateUnwritten: (.stateWritten, "\(subject) can write its state file again")
         case .misconfigured:
             (.configuredAgain, "Postgres on \(subject) accepts its agent's connections again")
         case .sourceFails: (.streamsAgain, "the cluster follows the source cluster again")
-        case .workStalled: (.workGoesOn, "work on \(subject) is no longer stalled")
+        case .workStalled: (.workGoesOn, "the stalled operation on \(subject) is no longer stuck")
         case .reindexNeeded: (.resolved, "\(subject) no longer reports indexes that must be rebuilt")
-        case .memberDiffers: (.resolved, "\(subject) no longer differs from the primary")
+        case .memberDiffers: (.resolved, "the data format of \(subject) no longer differs from the primary's")
         case .notReady: (.readyAgain, "\(subject) is ready again")
         case .cutOff: (.streamsAgain, "\(subject) receives WAL again")
         case .writesStuck: (.writesAgain, "writes commit again")
@@ -107,10 +111,10 @@ public enum ProblemKind: String, CaseIterable, Sendable {
                 "the WAL disk of \(subject) is no longer much slower than the disk of a "
                     + "failover candidate"
             )
-        case .clockDiffers: (.clockAgrees, "the clock of \(subject) is trusted again")
+        case .clockDiffers: (.clockAgrees, "the alarm about the clock of \(subject) is cleared")
         case .archiveFails: (.archivesAgain, "WAL is archived again")
         case .backupDamaged: (.backupSoundAgain, "the newest backup has no damaged pages")
-        default: (.resolved, "the alarm \(rawValue) of \(subject) is over")
+        default: (.resolved, "the alarm \(rawValue) for \(subject) is cleared")
         }
     }
 }

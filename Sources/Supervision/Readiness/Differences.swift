@@ -35,8 +35,9 @@ extension Node {
                 + ". While they differ, a full clone is needed instead of pg_rewind, and a major "
                 + "upgrade is refused",
             remedy:
-                "if the primary does not have the value you want, switch over to a member that has it. "
-                + "Then run `matriarch reinit` for each member that still differs, one at a time",
+                "decide which value you want. If the primary has the other value, switch over to a member "
+                + "with the right one. Then run `matriarch reinit` for each member that still "
+                + "differs, one at a time",
             after: Node.differenceDelay)
     }
 
@@ -47,7 +48,7 @@ extension Node {
         else { return nil }
         return ReadinessFault(
             .architecture, difference.text(on: me.name, and: "the primary \(primary)"),
-            remedy: "replace \(me) with a machine of the primary's architecture")
+            remedy: "replace \(me) with a machine that has the same CPU architecture as the primary")
     }
 
     /// Why a major upgrade must not begin: the standbys would get the primary's catalogs and control file

@@ -5,7 +5,7 @@ import Consensus
 extension Rule {
     static let restartUnready = Rule(
         name: "restart-unready",
-        why: "A standby that is not ready is restarted if a restart fixes the problem.",
+        why: "A standby that is not ready for a failover is restarted if a restart fixes the problem.",
         applies: { $0.mayRestartUnready }, action: { _ in .restartToRepair })
 
     static let leaveUnready = Rule(

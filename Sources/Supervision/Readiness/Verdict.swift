@@ -90,8 +90,8 @@ extension Node {
             .replication,
             "\(member) can't open a replication connection to \(failed.member): \(failed.error)",
             remedy:
-                "let \(member) reach postgres_port on \(failed.member); the server log on \(failed.member) "
-                + "may have details"
+                "make sure that \(member) can connect to postgres_port on \(failed.member); the server "
+                + "log on \(failed.member) may have details"
         )
     }
 

@@ -43,9 +43,9 @@ extension Node {
     private func tooFar(_ members: [MemberID], _ region: String) -> String? {
         let budget = raft.timings.roundTripBudget
         guard let way = members.compactMap(raft.roundTrip).min(), way > budget else { return nil }
-        return "the round trip to \(region) takes \(way.milliseconds) ms, and a lease of "
-            + "\(raft.timings.lease.milliseconds) ms allows only \(budget.milliseconds) ms: set a longer "
-            + "lease_duration first"
+        return "the network round trip to region \(region) takes \(way.milliseconds) ms, but a "
+            + "lease_duration of \(raft.timings.lease.milliseconds) ms allows at most "
+            + "\(budget.milliseconds) ms: set a longer lease_duration first"
     }
 
     /// The lines of a dry run about the votes.

@@ -87,13 +87,13 @@ extension Node {
             if let relay = region.relay {
                 let idle =
                     isBarred
-                    ? "\(relay) does not serve all standbys in that region"
-                    : "\(relay) is not needed as a relay"
+                    ? "some standbys in that region received no WAL through the relay \(relay)"
+                    : "\(relay) is no longer needed to relay WAL to the other standbys"
                 let why = candidates.isEmpty ? idle : failure(of: relay, watch)
                 guard let why else { continue }
                 return (
                     document.relays.filter { $0 != relay },
-                    "region \(region.name) now streams from the primary: \(why)"
+                    "the standbys in region \(region.name) now stream directly from the primary: \(why)"
                 )
             }
             if let relay = relayToBe(among: candidates) {

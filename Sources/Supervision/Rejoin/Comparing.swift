@@ -19,15 +19,15 @@ extension Rule {
 
     static let compareWAL = Rule(
         name: "compare-wal",
-        why: "Equal timeline numbers and LSNs do not prove that two servers have the same WAL.",
+        why: "This member's WAL is compared with the upstream server's, because equal timelines and LSNs "
+            + "can hide different WAL.",
         applies: { $0.comparisonPlan != nil && $0.currentComparison == nil && $0.mayTry(.compareWAL) },
         action: { node in node.comparisonPlan.map { .order(.compareWAL($0)) } ?? .wait(nil) })
 
     static let otherHistory = Rule(
         name: "other-history",
         why:
-            "This member's WAL differs from the upstream's, even if the timeline number is the "
-            + "same, so it is cloned again.",
+            "This member's WAL differs in content from the upstream server's, so its data is cloned again.",
         applies: { $0.historyMismatch != nil },
         action: { node in
             var record = node.cloningRecord
@@ -41,7 +41,8 @@ extension Rule {
 
     static let awaitProof = Rule(
         name: "await-proof",
-        why: "A standby neither streams nor is rewound until the content of its WAL has been compared.",
+        why: "Before this standby may stream or be rewound, its WAL must be compared with the upstream "
+            + "server's.",
         applies: { $0.needsProof && !$0.mayActOnNumbers },
         action: { node in
             let failure = node.jobs.failure(of: .compareWAL).map { "its WAL can't be compared: \($0.reason)" }

@@ -39,11 +39,14 @@ extension Rule {
 
     static let aheadOfPrimary = Rule(
         name: "ahead-of-primary",
-        why: "A standby that is ahead of the primary neither follows it nor discards its own data.",
+        why: "This standby has more WAL than the primary, so it keeps its data and waits instead of "
+            + "streaming.",
         applies: { $0.isAheadOfPrimary },
         action: { node in
             if node.store.data.state == .joining {
-                return .wait("the copied data is newer than the primary's last heartbeat")
+                return .wait(
+                    "waiting for a new heartbeat from the primary: the copied data has more WAL than the "
+                        + "last heartbeat reported")
             }
             return .wait(
                 "this member has more WAL on the current timeline than the primary last "
@@ -64,14 +67,15 @@ extension Rule {
             let oldest = node.missingWAL.map { "\($0)" } ?? ""
             return .giveUp(
                 node.cloningRecord,
-                "required WAL was removed: its WAL ends at \(lsn), and the primary's oldest WAL "
-                    + "begins at \(oldest)"
+                "required WAL was removed on the primary, so this standby will be cloned again. Its WAL "
+                    + "ends at \(lsn), and the primary's oldest WAL begins at \(oldest)"
             )
         })
 
     static let settleWithoutLog = Rule(
         name: "settle-without-log",
-        why: "Required WAL seems to be removed: replication is stopped to find where the local WAL ends.",
+        why: "The primary seems to have removed WAL that this standby needs, so replication is stopped to "
+            + "find where its WAL ends.",
         applies: { node in
             node.postgres.report?.gate == .open && node.missingWAL != nil
                 && (node.health.isCutOff || node.wantsArchivedWAL) && node.mayTry(.freeze)
@@ -89,7 +93,8 @@ extension Rule {
 
     static let becomeValid = Rule(
         name: "become-valid",
-        why: "This standby streams and has caught up with the primary, so its data is now marked valid.",
+        why: "This standby is streaming and has caught up with the primary, so its data is now marked as "
+            + "valid for a failover.",
         applies: { $0.store.data.state == .joining && $0.hasCaughtUp },
         action: { node in
             var record = node.store.data
@@ -219,7 +224,7 @@ extension Node {
 
     var missedStream: String? {
         guard health.isCutOff, !isLeader, !isWorkingOffDelay else { return nil }
-        return "it follows \(view.primary?.member.name ?? "the primary"), which is up, but receives no WAL"
+        return "this standby receives no WAL, although \(view.primary?.member.name ?? "the primary") is up"
     }
 
     public var isStreaming: Bool { postgres.report?.streaming ?? false }

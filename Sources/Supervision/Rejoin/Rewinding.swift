@@ -19,7 +19,8 @@ extension Rule {
             guard let plan = node.rewindPlan else {
                 return .giveUp(
                     node.cloningRecord,
-                    "its timeline is no longer in the cluster's history, so it is cloned again")
+                    "its timeline is no longer in the cluster's timeline history, so its data will be "
+                        + "cloned again")
             }
             return .order(.rewind(plan))
         })
@@ -28,7 +29,7 @@ extension Rule {
         name: "torn-rewind",
         why: "An interrupted pg_rewind leaves the data directory unusable, so it is cloned again.",
         applies: { $0.store.data.state == .rewinding || $0.postgres.report?.isTorn == true },
-        action: { .giveUp($0.cloningRecord, "a rewind was interrupted: the data is cloned again") })
+        action: { .giveUp($0.cloningRecord, "a rewind was interrupted, so the data will be cloned again") })
 
     static let markRewinding = Rule(
         name: "mark-rewinding",
@@ -52,7 +53,8 @@ extension Rule {
             if node.store.data.isStray == true {
                 return .giveUp(
                     node.cloningRecord,
-                    "its WAL, written outside the agent's control, is not part of the cluster's history"
+                    "its data will be cloned again, because Postgres ran outside the agent's control and "
+                        + "wrote WAL that the cluster does not have"
                 )
             }
             let otherwise =

@@ -25,7 +25,8 @@ extension Node {
             mine != known, !holdsOtherSystem,
             store.data.state != .cloning, store.data.state != .rewinding
         else { return nil }
-        return "its data directory belongs to another system (\(mine), the cluster's is \(known))"
+        return "its data directory belongs to another system (identifier \(mine), but the cluster's is "
+            + "\(known))"
     }
 
     /// Marks data that was promoted by hand or started without the agent. It may hold different WAL under a

@@ -99,7 +99,7 @@ public struct Checks: Hashable, Sendable {
     public func postgres(at now: Instant) -> [CheckLine] {
         let sampled =
             fresh(at: now)?.postgres
-            ?? [CheckLine("connections", "no recent count is available", isPassing: false)]
+            ?? [CheckLine("connections", "the connections have not been counted recently", isPassing: false)]
         switch role {
         case .witness, .proxy: return [CheckLine("postgres", "a \(role.rawValue) holds no data")]
         case .none:
@@ -127,7 +127,7 @@ public struct Checks: Hashable, Sendable {
     private func transactions(at now: Instant) -> CheckLine {
         if let fullDisk { return CheckLine("transactions", "read-only: \(fullDisk)", isPassing: false) }
         if isWritable(at: now) { return CheckLine("transactions", "read/write") }
-        let why = reason ?? "its lease has expired, or no write has committed lately"
+        let why = reason ?? "the primary's lease has expired, or no write has committed recently"
         return CheckLine("transactions", "no writes: \(why)", isPassing: false)
     }
 

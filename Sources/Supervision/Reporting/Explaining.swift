@@ -15,7 +15,7 @@ extension Node {
         told.members = document.members.map { candidate($0, document) }
         for index in told.members.indices where view.refusesWrites {
             told.members[index].canLead = false
-            told.members[index].reasons = ["no member is promoted before `matriarch cluster promote`"]
+            told.members[index].reasons = ["no member is promoted before you run `matriarch cluster promote`"]
         }
         if openPrimary != nil { (told.losses, told.zoneLosses) = (losses(document), zoneLosses(document)) }
         return told
@@ -25,12 +25,12 @@ extension Node {
         if let summary = status.sourceSummary { return "This is a standby cluster: " + summary }
         guard let primary = status.primary else {
             let last = document?.primary.map { "; the last one was \($0.member)" } ?? ""
-            return "No member takes writes: \(me) knows of no primary" + last
+            return "No member accepts writes: \(me) knows of no primary" + last
         }
         if let target = status.switchoverTo {
             return "\(primary) is the primary and is switching over to \(target)"
         }
-        return "\(primary) is the primary " + (status.writable ? "and takes writes" : "but is not writable")
+        return "\(primary) is the primary " + (status.writable ? "and accepts writes" : "but is not writable")
     }
 
     private func primaryReasons(_ status: StatusReport) -> [String] {
@@ -51,8 +51,8 @@ extension Node {
         reasons.append(
             document.voters.all == [primary.member]
                 ? "it is the only voter"
-                : "a majority of the voters (\(voters)) renews its lease\(left)")
-        reasons.append("no other member may lead before the primary's lease expires")
+                : "a majority of the voters (\(voters)) keeps renewing its lease as primary\(left)")
+        reasons.append("no other member can be promoted before the primary's lease expires")
         let report = primary.member == me ? ownReport() : report(of: primary.member)?.report
         // A fault that bars clients is a blockage.
         return reasons + (report?.notReady ?? []).filter { $0.barsClients != true }.map(\.explained)
@@ -96,7 +96,7 @@ extension Node {
 
     func blockages(_ status: StatusReport) -> [Explanation.Blockage] {
         guard let document else {
-            return [.init(reason: seekingReason, remedy: "on each node: `matriarch doctor`")]
+            return [.init(reason: seekingReason, remedy: "run `matriarch doctor` on each node")]
         }
         if let primary = status.primary {
             if let bar = readinessFault(of: MemberID(primary)), bar.barsClients == true {
@@ -181,7 +181,9 @@ extension Node {
         case .goesOn, .takeover:
             return .init(reason: "the voters are about to elect a leader", remedy: nil)
         case .stops(let reason):
-            return .init(reason: "no member may lead: \(reason)", remedy: "fix what the members report below")
+            return .init(
+                reason: "no member can become primary: \(reason)",
+                remedy: "fix the problems that the members report below")
         }
     }
 
@@ -216,7 +218,8 @@ extension Node {
         let next = document.voters.all.filter { !members.contains($0) && isReachable($0) }
         let fatal = next.filter { !self.outlook(without: members + [$0]).isBorne }
         let which = fatal == next ? "losing one more member" : "the loss of \(Node.either(fatal))"
-        let then = fatal.isEmpty ? "the cluster survives one more loss" : "\(which) stops writes"
+        let then =
+            fatal.isEmpty ? "the cluster can survive the loss of one more member" : "\(which) stops writes"
         var loss = Explanation.Loss(
             lost: members.map(\.name), outcome: .writesGoOn, successors: [], bearsAnother: fatal.isEmpty,
             text: "")
@@ -232,7 +235,7 @@ extension Node {
                 others.isEmpty
                 ? "" : ". If \(Node.either(others)) has more WAL by then, that member takes over instead"
             let fault = readinessFault(of: successors[0]).map {
-                ". \(successors[0]) is chosen although it is not ready: \($0.reason)"
+                ". \(successors[0]) would be chosen although it is not ready: \($0.reason)"
             }
             let downtime = downtime(until: successors[0], without: members)
             loss.downtimeSeconds = Double(downtime.milliseconds) / 1000

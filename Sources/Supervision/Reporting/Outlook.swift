@@ -33,7 +33,7 @@ extension Node {
             return .goesOn(after: isShort ? settings.syncDrop : .zero)
         }
         let (successors, obstacle) = successors(isLeft)
-        guard let first = successors.first else { return .stops(obstacle ?? "no member may lead") }
+        guard let first = successors.first else { return .stops(obstacle ?? "no member can become primary") }
         if let bar = readinessFault(of: first), bar.barsClients == true {
             return .stops("\(first) would be promoted, but refuses all client connections: \(bar.reason)")
         }
@@ -51,7 +51,9 @@ extension Node {
 
     /// The remaining members that would be promoted, each as if the ones before it were barred.
     private func successors(_ isLeft: (MemberID) -> Bool) -> (members: [MemberID], obstacle: String?) {
-        if isPaused { return ([], "the cluster is paused: no member is promoted before `matriarch resume`") }
+        if isPaused {
+            return ([], "the cluster is paused: no member is promoted before you run `matriarch resume`")
+        }
         var next = imagined(isLeft)
         var successors: [MemberID] = []
         while true {

@@ -43,7 +43,8 @@ extension Node {
             return answer(request, .tryAgain(hint))
         }
         guard let id = requests.forward(request, until: now + .seconds(5)) else {
-            return answer(request, .tryAgain("too many commands are waiting"))
+            return answer(
+                request, .tryAgain("too many other commands are waiting for an answer; try again later"))
         }
         send(.command(id: id, command), to: .member(leader))
     }
@@ -53,7 +54,8 @@ extension Node {
         guard document?.member(member) != nil else { return refuse(request, "\(member) is not a member") }
         guard isReachable(member) else { return refuse(request, "\(member) is not reachable") }
         guard let id = requests.forward(request, until: workDeadline, worker: member) else {
-            return answer(request, .tryAgain("too many commands are waiting"))
+            return answer(
+                request, .tryAgain("too many other commands are waiting for an answer; try again later"))
         }
         send(.command(id: id, command), to: .member(member))
     }
@@ -126,7 +128,7 @@ extension Node {
         case (.demoteCluster(let login, let dryRun), let document?):
             return judgeDemotion(to: login, dryRun: dryRun, document)
         case (.signalSwitchover, _), (.restartPostgres, _):
-            return .refused("this command must be sent to the node itself")
+            return .refused("this command can't be forwarded: run it on the node that it applies to")
         }
     }
 }

@@ -68,7 +68,7 @@ struct Requests: Sendable {
     }
 
     mutating func restartAsked(by asker: Restart.Asker, phase: Restart.Phase, at now: Instant) {
-        invariant(restart == nil, "a second restart would leave the first one unanswered")
+        invariant(restart == nil, "a restart was requested while another restart was still in progress")
         restart = Restart(asker: asker, since: now, progressedAt: now, phase: phase)
     }
 

@@ -32,7 +32,7 @@ extension Node {
         }
         requests.restartAsked(
             by: asker, phase: isOpen || isStreaming ? .checkpointing : .readyToStop, at: now)
-        record(.restart, .notice, "Postgres on \(me) is being restarted (asked by command)")
+        record(.restart, .notice, "Postgres on \(me) is being restarted at an operator's request")
     }
 
     /// Why the local Postgres must not be restarted now; nil when it may be.

@@ -48,7 +48,9 @@ public enum ScheduleChange: Hashable, Codable, Sendable {
 extension Node {
     mutating func judgeSchedule(_ change: ScheduleChange, _ document: ClusterDocument) -> CommandAnswer {
         if switchover.isRunning { return .tryAgain("a switchover is under way") }
-        guard raft.canPropose else { return .tryAgain("another change of the cluster is being committed") }
+        guard raft.canPropose else {
+            return .tryAgain("another change of the cluster's configuration is still in progress")
+        }
         var next = document
         let lines: [String]
         switch change {
@@ -82,7 +84,7 @@ extension Node {
                 return .refused("\(id) is a \(member.kindName): it runs no Postgres")
             }
             if command.kind == .switchover, member.neverLeads {
-                return .refused("\(id) is tagged nofailover or priority=0")
+                return .refused("\(id) can't become primary, because it is tagged nofailover or priority=0")
             }
         }
         if let region = command.region, !document.members.contains(where: { $0.region == region }) {

@@ -3,7 +3,8 @@ import Consensus
 extension Rule {
     static let stoppedWithoutGuard = Rule(
         name: "stopped-without-guard",
-        why: "Postgres is down, so the stopping agent may exit even though the guard does not answer.",
+        why: "Postgres is down, so the agent may exit even though its watchdog (matriarch-guard) does not "
+            + "answer.",
         applies: { $0.isStopping && $0.isGuardGone && $0.isPostgresGone }, action: { $0.farewell })
 
     static let stopAfterHandover = Rule(
@@ -15,7 +16,9 @@ extension Rule {
         },
         action: { node in
             guard let target = node.stopCandidate, var document = node.document else { return .wait(nil) }
-            guard node.raft.canPropose else { return .wait("a change of the cluster is being committed") }
+            guard node.raft.canPropose else {
+                return .wait("a change of the cluster's configuration is being committed")
+            }
             if document.switchover != nil {
                 document.switchover = nil
                 return .propose(document, "an unfinished switchover was cancelled")
@@ -35,7 +38,8 @@ extension Rule {
 
     static let stopRelease = Rule(
         name: "stop-release",
-        why: "A stopping leader releases its lease, so that the others need not wait for it to expire.",
+        why: "A leader that is shutting down resigns, so that the other members need not wait for its "
+            + "lease to expire.",
         applies: {
             $0.isStopping && !$0.isAlive && $0.isLeader && $0.armedEpoch == nil && !$0.switchover.isRunning
                 && !$0.isReleased

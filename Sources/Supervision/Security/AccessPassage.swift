@@ -77,12 +77,13 @@ extension ClusterDocument {
 extension Rule {
     static let beginAliases = primaryChange(
         "begin-aliases",
-        why: "While TLS is being turned on or off, Postgres may need client addresses "
-            + "to tell standbys from other clients.",
+        why: "While TLS is being turned on or off, Postgres may need the clients' IP addresses to "
+            + "recognize the standbys.",
         { $0.needsAliasesForTLS }
     ) { document, _ in
         document.pass(under: document.security?.access)
-        return "the proxies pass client addresses on to Postgres while TLS is being turned on or off"
+        return "the proxies now pass the clients' IP addresses to Postgres, because TLS is being turned on "
+            + "or off"
     }
 
     static let enforceAddresses = primaryChange(
@@ -95,19 +96,20 @@ extension Rule {
         let text = "the new access rules are now in effect"
         guard !members.isEmpty else { return text }
         return text + ". Postgres refuses clients that connect from the machine of "
-            + "\(members.map(\.name).joined(separator: ", ")) until matriarchd there is back"
+            + "\(members.map(\.name).joined(separator: ", ")) until matriarchd runs on that machine "
+            + "again"
     }
 
     static let noteAliases = primaryChange(
         "note-aliases",
-        why: "Postgres refuses clients from a member's machine until that member's proxy "
-            + "passes client addresses on.",
+        why: "Postgres refuses clients from a member's machine until that member's proxy reports their IP "
+            + "addresses.",
         { $0.nextUnaliased }
     ) { document, members in
         let back = document.unaliased.filter { !members.contains($0) }
         document.unaliased = members
-        return "clients that connect from \(back.map(\.name).joined(separator: ", ")) are no longer "
-            + "all refused: the normal access rules apply to them again"
+        return "clients from \(back.map(\.name).joined(separator: ", ")) may connect again, subject to the "
+            + "normal access rules"
     }
 
     static let endAliases = primaryChange(
@@ -117,7 +119,8 @@ extension Rule {
         { $0.areAliasesNeedless }
     ) { document, _ in
         document.endPassage(unaliased: [])
-        return "the access rules no longer depend on client addresses on any member"
+        return "the proxies stop passing the clients' IP addresses to Postgres, because no access rule "
+            + "needs them any more"
     }
 }
 
