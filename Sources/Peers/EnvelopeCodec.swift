@@ -36,7 +36,7 @@ public enum EnvelopeCodec {
         case .typeMismatch(let type, let context): "\(path(context)) is not of type \(type)"
         case .valueNotFound(let type, let context): "\(path(context)) is null instead of a \(type)"
         case .dataCorrupted(let context): "\(path(context)) cannot be understood"
-        @unknown default: "it is not a Matriarch peer message"
+        @unknown default: "the data is not a Matriarch peer message"
         }
     }
 
@@ -54,9 +54,10 @@ public enum EnvelopeError: Error, Equatable, Sendable, CustomStringConvertible {
 
     public var description: String {
         switch self {
-        case .tooLarge(let bytes): "a message of \(bytes) bytes; must be at most \(EnvelopeCodec.maxBytes)"
-        case .unreadable(let why): "a message that cannot be read: \(why)"
-        case .unwritable(let why): "a message that cannot be written: \(why)"
+        case .tooLarge(let bytes):
+            "the message has \(bytes) bytes, but the limit is \(EnvelopeCodec.maxBytes) bytes"
+        case .unreadable(let why): "the message cannot be decoded: \(why)"
+        case .unwritable(let why): "the message cannot be encoded: \(why)"
         }
     }
 }

@@ -39,9 +39,9 @@ enum FrameError: Error, Equatable, CustomStringConvertible {
     var description: String {
         switch self {
         case .length(let length, let limit):
-            "a frame of \(length) bytes; must be 2 to \(limit)"
+            "a message with an invalid length of \(length) bytes (allowed: 2 to \(limit))"
         case .kind(let kind):
-            "a frame of kind \(kind); must be 1 to 3"
+            "a message of unknown kind \(kind) (known kinds: 1 to 3)"
         }
     }
 }

@@ -61,13 +61,15 @@ public enum RefusalReason: Hashable, Sendable, CustomStringConvertible {
             "that node's cluster secret was rotated and is no longer valid; if it belongs to this cluster, "
                 + "copy \(file) from \(node) to its cluster_secret_file and restart its matriarchd"
         case .ownSecretRetired:
-            "this node's cluster secret was rotated and is no longer valid, according to that node. Copy "
-                + "that node's cluster_secret_file to this node and restart matriarchd. If that file "
+            "that node reports that this node's cluster secret was rotated and is no longer valid. "
+                + "Copy that node's cluster_secret_file to this node and restart matriarchd. If that file "
                 + "still holds the old secret, that node's log shows which file to copy"
         case .proofRefused(let why):
             "that node rejected this node's credentials (\(why)); both nodes need the same cluster secret, "
                 + "or certificates from the same CA"
-        case .noSecret: "the other side presented no cluster secret; is it a Matriarch agent's peer port?"
+        case .noSecret:
+            "the other side presented no cluster secret; check that the address is the peer port of a "
+                + "Matriarch agent"
         case .noCertificate: "that node presented neither this cluster's secret nor a certificate"
         case .otherCertificate(let why):
             "that node's certificate was rejected: \(why); it must be signed by a CA in tls_ca_file"

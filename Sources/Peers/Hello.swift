@@ -120,7 +120,7 @@ enum HelloError: Error, Equatable, CustomStringConvertible {
         case .missing(let field): "a handshake message without \(field)"
         case .unreadable(let field): "a handshake message whose \(field) cannot be read"
         case .repeated(let tag): "a handshake message that has field \(tag) twice"
-        case .cutShort: "a handshake message that ends within a field"
+        case .cutShort: "a truncated handshake message"
         }
     }
 }

@@ -15,7 +15,7 @@ enum LinkEnd: Equatable, CustomStringConvertible {
         switch self {
         case .lost(let reason): reason
         case .refused(let reason): "\(reason)"
-        case .oneself: "the address belongs to this node"
+        case .oneself: "the peer's address points to this node itself"
         case .dropped: "the connection is no longer needed"
         }
     }
@@ -167,13 +167,14 @@ final class Link {
 
     private func greet(_ frame: Frame) {
         guard frame.kind == .hello else {
-            return refuse(.malformed("a frame of kind \(frame.kind) before its hello"))
+            return refuse(.malformed("a message of kind \(frame.kind) before the handshake"))
         }
         guard frame.version == Frame.greetingVersion else {
             let known = Frame.greetingVersion
             return refuse(
                 .malformed(
-                    "a handshake message of version \(frame.version); the receiver knows only \(known)"))
+                    "a handshake message of version \(frame.version), but the receiver supports only "
+                        + "version \(known)"))
         }
         let hello: Hello
         do {
@@ -214,7 +215,7 @@ final class Link {
             case .stopped(.wantsWrite):
                 isReadBlockedByWrite = true
                 return
-            case .stopped(.closed): return end(.lost("closed by the other side"))
+            case .stopped(.closed): return end(.lost("the connection was closed by the other side"))
             case .stopped(.failed(let failure)): return fail(failure)
             case .stopped(.wantsRead), .stopped(.done): return
             }
@@ -235,8 +236,8 @@ final class Link {
         guard frame.kind == .message, frame.version == peer.version else {
             return refuse(
                 .malformed(
-                    "a frame of kind \(frame.kind), version \(frame.version), after its hello; expected "
-                        + "messages in the agreed version \(peer.version)"))
+                    "a message of kind \(frame.kind) and version \(frame.version) after the "
+                        + "handshake, instead of an ordinary message of the agreed version \(peer.version)"))
         }
         owner.received(frame.payload, on: self, from: peer)
     }
@@ -252,7 +253,7 @@ final class Link {
             case .stopped(.wantsWrite), .stopped(.wantsRead):
                 isWriteBlocked = true
                 return
-            case .stopped(.closed): return end(.lost("closed by the other side"))
+            case .stopped(.closed): return end(.lost("the connection was closed by the other side"))
             case .stopped(.failed(let failure)): return fail(failure)
             case .stopped(.done): return
             }

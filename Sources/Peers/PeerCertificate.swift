@@ -99,7 +99,9 @@ public struct PeerCertificate: Sendable {
 
     private static func read(_ setting: String, _ path: String) throws -> [UInt8] {
         do { return try Files.readAll(path, limit: 1 << 20) } catch {
-            throw CertificateError("\(setting) = '\(path)': \(error): this user must be able to read it")
+            throw CertificateError(
+                "\(setting) = '\(path)': \(error): the file must be readable by the user that runs "
+                    + "this program")
         }
     }
 }

@@ -54,7 +54,9 @@ extension PeerNetwork {
                 }
             }
         } catch {
-            Log.error("cannot accept peer connections for now", [("reason", error.reason)])
+            Log.error(
+                "cannot accept connections from other members, and will try again shortly",
+                [("reason", error.reason)])
             rest(listener)
         }
     }
@@ -104,11 +106,13 @@ extension PeerNetwork {
         let sameHost = strangers.filter { $0.host == host }
         if sameHost.count >= limits.strangersPerAddress {
             sameHost.first?.link.end(
-                .lost("closed to make room for a newer connection from the same address"))
+                .lost(
+                    "this unauthenticated connection was closed to make room for a newer one from the "
+                        + "same address"))
         }
         if strangers.count >= limits.strangers {
             let oldest = strangers.first { !isDialled($0.host) } ?? strangers.first
-            oldest?.link.end(.lost("closed to make room for a newer connection"))
+            oldest?.link.end(.lost("this unauthenticated connection was closed to make room for a newer one"))
         }
     }
 }

@@ -37,15 +37,17 @@ public struct CertificateError: Error, Equatable, Sendable, CustomStringConverti
         description =
             switch failure {
             case PEER_TLS_BAD_CERTIFICATE.rawValue:
-                "\(own): it must begin with this node's certificate in PEM form (\(reason))"
+                "\(own): the file must begin with this node's certificate in PEM form (\(reason))"
             case PEER_TLS_BAD_KEY.rawValue:
-                "\(key): it must be a private key in PEM form, without a password (\(reason))"
-            case PEER_TLS_OTHER_KEY.rawValue: "\(key): it is not the key of \(own)"
+                "\(key): the file must contain a private key in PEM form, without a password (\(reason))"
+            case PEER_TLS_OTHER_KEY.rawValue:
+                "\(key): this private key does not belong to the certificate in \(own)"
             case PEER_TLS_BAD_AUTHORITIES.rawValue:
-                "\(authorities): it must hold the members' CA certificate in PEM form"
+                "\(authorities): the file must contain the members' CA certificate in PEM form"
             case PEER_TLS_NOT_TRUSTED.rawValue:
-                "\(own): peers would not accept it: \(reason); it must be signed by a CA in "
-                    + "\(authorities), and be valid for both client and server authentication"
+                "\(own): other members would not accept this certificate: \(reason). The certificate "
+                    + "must be signed by a CA in \(authorities), and be valid for both client and server "
+                    + "authentication"
             default: "\(own): the certificate must be issued for node_name '\(name)', but has another name"
             }
     }

@@ -192,12 +192,12 @@ public struct SecretError: Error, Equatable, Sendable, CustomStringConvertible {
                 + "or choose another file with --output"
         case .unwritable(let reason): "cannot be written: \(reason)"
         case .owner(let owner, let rightful):
-            "belongs to user \(owner); must belong to user \(rightful), who runs this program, or to root"
+            "belongs to user \(owner), but must belong to root or to user \(rightful), who runs this program"
         case .mode(let mode):
             "has mode 0\(String(mode, radix: 8)); group and others must have no access: chmod 0600"
         case .version(let line): "begins with \"\(line)\", but this agent reads only version 1"
         case .length(let digits):
-            "holds \(digits) hexadecimal digits; must be \(ClusterSecret.byteCount * 2)"
+            "contains \(digits) hexadecimal digits, but a valid secret has \(ClusterSecret.byteCount * 2)"
         }
     }
 }

@@ -38,7 +38,9 @@ public final class BackgroundJob: Sendable {
         let fail = { (text: String) in pending.take()?(.failure(Failure(text))) }
         if let limit, limit.isReached {
             loop.after(.zero) { [name] in
-                fail("\(limit.most) earlier runs of the \(name) job are still running")
+                fail(
+                    "the \(name) job was not started, because \(limit.most) earlier runs of it have "
+                        + "not finished")
             }
             return
         }
@@ -52,7 +54,7 @@ public final class BackgroundJob: Sendable {
                 loop.post { end.value(result) }
             }.detach()
         } catch {
-            loop.after(.zero) { fail("no thread can be started: \(error)") }
+            loop.after(.zero) { fail("a thread for the background job could not be started: \(error)") }
             return
         }
         limit?.running += 1

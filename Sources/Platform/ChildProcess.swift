@@ -330,7 +330,7 @@ private func withCStrings<Result>(
     defer { for pointer in pointers { free(pointer) } }
     return pointers.withUnsafeBufferPointer { buffer in
         guard let start = buffer.baseAddress else {
-            fatalError("an array with a last element has an address")
+            fatalError("internal error: the argument list for a child process has no memory address")
         }
         return body(start)
     }

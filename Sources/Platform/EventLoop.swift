@@ -96,7 +96,9 @@ public final class EventLoop: @unchecked Sendable {
     public func change(_ fd: Int32, _ interest: Interest) {
         assertOnLoop()
         guard let current = registration(of: fd) else {
-            fatalError("event loop: descriptor \(fd) is not watched, its interest cannot change")
+            fatalError(
+                "internal error: the event loop was asked to update file descriptor \(fd), which it "
+                    + "does not watch")
         }
         if current.interest == interest { return }
         registrations[Int(fd)]?.interest = interest
@@ -145,7 +147,7 @@ public final class EventLoop: @unchecked Sendable {
     public func post(_ work: @escaping @Sendable () -> Void) {
         let first = mailbox.withLock { mailbox in
             if mailbox.work.count >= Self.mailboxLimit {
-                fatalError("event loop: \(Self.mailboxLimit) posted jobs wait; its thread must be stuck")
+                fatalError("internal error: the event loop is stuck, with \(Self.mailboxLimit) jobs waiting")
             }
             mailbox.work.append(work)
             return mailbox.work.count == 1
@@ -189,7 +191,9 @@ public final class EventLoop: @unchecked Sendable {
         while !isStopped {
             armTimer()
             let count = epoll_wait(epoll, &events, Int32(events.count), -1)
-            if count < 0, errno != EINTR { fatalError("event loop: epoll_wait failed with errno \(errno)") }
+            if count < 0, errno != EINTR {
+                fatalError("internal error: the event loop's call of epoll_wait failed with errno \(errno)")
+            }
             for event in events.prefix(max(0, Int(count))) {
                 if isStopped { return }
                 dispatch(event)
@@ -242,7 +246,7 @@ public final class EventLoop: @unchecked Sendable {
         let time = max(Instant(nanoseconds: 1), earliest)
         var setting = itimerspec(it_interval: timespec(), it_value: timespec(time))
         if timerfd_settime(timer, Int32(TFD_TIMER_ABSTIME), &setting, nil) != 0 {
-            fatalError("event loop: timerfd_settime failed with errno \(errno)")
+            fatalError("internal error: the event loop's call of timerfd_settime failed with errno \(errno)")
         }
     }
 
@@ -260,12 +264,14 @@ public final class EventLoop: @unchecked Sendable {
     private func control(_ operation: Int32, _ fd: Int32, _ interest: Interest, _ serial: UInt32 = 0) {
         var event = Self.event(fd, interest, serial)
         if epoll_ctl(epoll, operation, fd, &event) != 0 {
-            fatalError("event loop: epoll_ctl \(operation) of descriptor \(fd) failed with errno \(errno)")
+            fatalError(
+                "internal error: the event loop's call of epoll_ctl (operation \(operation)) on file "
+                    + "descriptor \(fd) failed with errno \(errno)")
         }
     }
 
     private func assertOnLoop() {
-        if !isCurrent { fatalError("event loop: called from another thread; use post") }
+        if !isCurrent { fatalError("internal error: the event loop was called from another thread") }
     }
 
     private static func event(_ fd: Int32, _ interest: Interest, _ serial: UInt32) -> epoll_event {

@@ -18,7 +18,8 @@ public enum Files {
             bytes.append(contentsOf: chunk[..<count])
             if bytes.count > limit {
                 throw SystemError(
-                    call: "read", code: EFBIG, detail: "\(path): at most \(limit) bytes are expected")
+                    call: "read", code: EFBIG,
+                    detail: "\(path): the file is larger than the limit of \(limit) bytes")
             }
         }
     }

@@ -13,7 +13,7 @@ public enum GuardFailure: Error, Hashable, Sendable, CustomStringConvertible {
         switch self {
         case .gone(let reason): "the guard is gone: \(reason)"
         case .silent: "the guard does not answer"
-        case .garbled(let packet): "the guard sent an unknown message: \(packet)"
+        case .garbled(let packet): "matriarch-guard sent an unknown message: \(packet)"
         }
     }
 }
@@ -121,7 +121,7 @@ public final class GuardClient {
             case .bytes: return
             // The guard has not taken what was sent before: the socket holds hundreds of packets.
             case .wouldBlock: throw GuardFailure.silent
-            case .closed: throw GuardFailure.gone("it has closed the connection")
+            case .closed: throw GuardFailure.gone("matriarch-guard closed the connection")
             }
         } catch let failure as GuardFailure {
             throw failure
@@ -141,7 +141,7 @@ public final class GuardClient {
         }
         switch transfer {
         case .wouldBlock: return nil
-        case .closed: throw .gone("it has closed the connection")
+        case .closed: throw .gone("matriarch-guard closed the connection")
         case .bytes(let count):
             if let packet = GuardPacket(bytes[..<count]) { return packet }
             throw .garbled(String(decoding: bytes[..<count], as: UTF8.self))
@@ -216,7 +216,9 @@ public final class GuardLink {
         let deadline = BootClock.now() + timeout
         let timer = loop.at(deadline) { [weak self] in self?.expire(at: deadline) }
         pending.append(Pending(timer: timer, deadline: deadline, completion: completion))
-        guard fd >= 0 else { return loseSoon(.gone("the connection had already been lost")) }
+        guard fd >= 0 else {
+            return loseSoon(.gone("the connection to matriarch-guard had already been lost"))
+        }
         if pending.count > Self.pendingLimit { return loseSoon(.silent) }
         do {
             try GuardClient.send(request, to: fd)

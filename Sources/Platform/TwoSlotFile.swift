@@ -82,7 +82,9 @@ public struct TwoSlotFile: Sendable {
     /// sure.
     public mutating func store(_ payload: [UInt8]) throws(SystemError) {
         guard let (slot, sequence) = next else {
-            fatalError("state file \(paths[0]): stored before it was loaded, or over a corrupt one")
+            fatalError(
+                "internal error: attempt to write the state file \(paths[0]), which is corrupt or has "
+                    + "not been read yet")
         }
         if payload.count > Self.payloadLimit {
             throw SystemError(
@@ -145,12 +147,13 @@ public struct TwoSlotFile: Sendable {
         let payload = bytes[headerBytes...]
         func number(_ field: Range<Int>) -> UInt64 { UInt64(littleEndianBytes: bytes[field]) }
         guard number(8..<12) == UInt64(format) else {
-            return .bad("\(path): format \(number(8..<12)), this program reads format \(format)")
+            return .bad(
+                "\(path): the file has format \(number(8..<12)), but this program reads format \(format)")
         }
         guard number(20..<28) == UInt64(payload.count) else {
             return .bad(
-                "\(path): \(payload.count) bytes, but the header says \(number(20..<28)); "
-                    + "incompletely written")
+                "\(path): the file was incompletely written: it has \(payload.count) bytes of data, "
+                    + "but its header says \(number(20..<28))")
         }
         guard number(28..<32) == UInt64(CRC32C.checksum([header, payload].joined())) else {
             return .bad("\(path): checksum does not match; the file is incompletely written or damaged")

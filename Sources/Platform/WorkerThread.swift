@@ -11,7 +11,9 @@ public final class WorkerThread: Sendable {
     public struct Overloaded: Error, CustomStringConvertible {
         public let thread: String
         public let capacity: Int
-        public var description: String { "worker \(thread): \(capacity) jobs are queued already" }
+        public var description: String {
+            "the worker thread \(thread) is stuck or overloaded: \(capacity) jobs are queued already"
+        }
     }
 
     private let name: String

@@ -23,14 +23,16 @@ struct AdoptionPlace {
             var there = instance
             there.dataDirectory = other
             if !DataDirectory.isAbsent(there) {
-                found.append("\(other) holds data already: move that directory away first")
+                found.append(
+                    "\(other) already contains data, and adopt needs that path: move that directory "
+                        + "away first")
             }
         }
         let data = instance.dataDirectory
         if !stays, Files.isMountPoint(data) || Files.target(of: data) != nil {
             found.append(
                 "data_directory (\(data)) is a mount point or a symbolic link: set data_directory to "
-                    + "a subdirectory of it")
+                    + "a subdirectory of that path")
         }
         let (from, to) = (Files.directory(of: old.dataDirectory), Files.directory(of: instance.dataDirectory))
         // The agent keeps markers and clones beside the data directory.

@@ -129,8 +129,8 @@ struct SettingDifferences {
                 + "settings above")
         if assigned["max_slot_wal_keep_size"] == nil {
             notes.append(
-                "a slot that falls behind by more than max_slot_wal_keep_size loses its WAL. To use "
-                    + "another limit, or no limit (-1), set that parameter before you adopt")
+                "a replication slot that falls behind by more than max_slot_wal_keep_size loses its "
+                    + "WAL. To use another limit, or no limit (-1), set that parameter before you adopt")
         }
         if try now("archive_mode") != "off" {
             notes.append(
@@ -140,7 +140,7 @@ struct SettingDifferences {
         }
         if let names = assigned["synchronous_standby_names"], !names.isEmpty {
             notes.append(
-                "commits wait for standbys now (\(names)). After adoption, "
+                "commits currently wait for synchronous standbys (\(names)). After adoption, "
                     + "\(Self.waiting(in: terms.synchronousMode))"
             )
         }
@@ -178,9 +178,9 @@ struct SettingDifferences {
         let clients = "clients and jobs that use a Unix socket, such as those of pg_cron,"
         if let directory = terms.proxySocketDirectory {
             return
-                "the socket of port \(terms.proxyPort) in \(directory) routes to the primary. As a result, "
-                + "\(clients) are checked against the access rules for 127.0.0.1, not against the "
-                + "rules of type local"
+                "the socket of port \(terms.proxyPort) in \(directory) routes to the primary through "
+                + "the proxy. As a result, \(clients) are checked against the access rules for "
+                + "127.0.0.1, not against the rules of type local"
         }
         let place = terms.mayShareMachine ? "" : ", and linked from \(usual)"
         return "the Unix socket will be in \(instance.socketDirectory)\(place) (previously in "

@@ -69,7 +69,7 @@ public struct CopyAdoption {
             try note(try MemoryFit(copy).run())
             try note(try CopyRecovery(copy: copy, doing: doing).run())
         }
-        let renamed = "the data has the new system identifier \(try identifier.replace())"
+        let renamed = "the copy was given the new system identifier \(try identifier.replace())"
         try settings.dropPaths()
         _ = try AdoptedRoles(old: copy, terms: nil).makeAlone()
         try Files.replaceDurably(copy.adoptedMarker, [])
@@ -103,7 +103,12 @@ public struct CopyAdoption {
     private func slotNotes() throws -> [String] {
         let names = try PostgresFiles.names(in: copy.data("pg_replslot"), as: "pg_replslot")
             .filter { !$0.hasPrefix("matriarch_") }.sorted()
-        return names.isEmpty ? [] : ["these replication slots are dropped: \(names.joined(separator: ", "))"]
+        return names.isEmpty
+            ? []
+            : [
+                "these replication slots of the original cluster are dropped from the copy: "
+                    + "\(names.joined(separator: ", "))"
+            ]
     }
 
     /// The agent would remove the data that a clone replaced, with the tablespaces that it links to. In a

@@ -46,8 +46,8 @@ struct CopyCheck {
         for other in others.sorted() {
             if let shared = own.first(where: { Files.isSame(copy.data($0), "\(other)/\($0)") }) {
                 throw refusal(
-                    "\(shared) points to files that the data directory \(other) also uses: copy those "
-                        + "files too, and point \(copy.data(shared)) at the new copy")
+                    "the copy's \(shared) points to files that the data directory \(other) also uses: "
+                        + "copy those files too, and point \(copy.data(shared)) at the new copy")
             }
         }
         // A directory that can't be read matters only if the WAL creates a tablespace.

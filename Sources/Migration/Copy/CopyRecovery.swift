@@ -47,8 +47,8 @@ struct CopyRecovery {
         output.matches(of: #/(subscriptions|prepared) = "(.*)"\t/#).map { match in
             match.1 == "prepared"
                 ? "these prepared transactions wait for COMMIT PREPARED or ROLLBACK PREPARED: \(match.2)"
-                : "these logical subscriptions are disabled and have no slot, because the original "
-                    + "cluster uses their slots: \(match.2)"
+                : "these logical subscriptions were disabled and detached from their slots, because "
+                    + "the original cluster still uses those slots: \(match.2)"
         }
     }
 }

@@ -20,7 +20,8 @@ struct SystemIdentifier {
         let identifier = Self.fresh()
         guard let bytes = Self.control(try Files.readAll(controlFile, limit: 1 << 16), with: identifier)
         else {
-            throw PostgresError.refused(controlFile, "the file's checksum is wrong: adopt another copy")
+            throw PostgresError.refused(
+                controlFile, "the control file is damaged (its checksum is wrong): adopt another copy")
         }
         try Files.replaceDurably(marker, [])
         try Files.replaceDurably(controlFile, bytes, mode: try Files.mode(of: controlFile))

@@ -35,7 +35,7 @@ struct FormerManager {
         if !processes.isEmpty { return processes.map(\.obstacle) }
         if let sessions, !sessions.managers.isEmpty {
             return sessions.managers.map { manager, client in
-                "\(manager.daemon) has a session in this Postgres, from \(client): \(manager.remedy)"
+                "\(manager.daemon) is still connected to this Postgres from \(client): \(manager.remedy)"
             }
         }
         // A Patroni that is not paused stops its Postgres when it ends, so a standby that runs has one.
@@ -128,10 +128,10 @@ struct FormerManager {
             isStandby
             ? "are dropped" : "are kept until those standbys have joined the cluster, and are then dropped"
         let lists: [(String, [String])] = [
-            ("the slots of the former manager's standbys \(fate)", certain),
+            ("the replication slots that Patroni or repmgr used for standbys \(fate)", certain),
             (
-                "slots that may belong to Patroni's members are kept until a member with the same "
-                    + "name has joined", others
+                "these replication slots may belong to Patroni's standbys, so each is kept until a "
+                    + "member with the same name has joined the cluster", others
             ),
             (
                 "Patroni's copies of logical slots are dropped, and copied again from the primary",
@@ -152,15 +152,15 @@ struct FormerManager {
         var warnings: [String] = []
         if patroni?.isPaused == false, !isStandby {
             warnings.append(
-                "WARNING: Patroni was not paused. If it runs on another machine, it promotes a "
-                    + "standby when this Postgres is stopped, or has already done so. Before you start "
+                "WARNING: Patroni was not paused. If Patroni runs on another machine, it will promote "
+                    + "a standby when this Postgres stops, and may have done so already. Before you start "
                     + "matriarchd, make sure that no Patroni runs and that no other server is a primary")
         }
         if managers.contains(.repmgr), !isStandby, sessions == nil {
             warnings.append(
-                "WARNING: adopt can't check for a repmgrd on another machine, because it is not "
-                    + "connected to Postgres. A running repmgrd promotes a standby when this Postgres is "
-                    + "stopped, or has already done so. Before you start matriarchd, make sure that no "
+                "WARNING: adopt can't check for a repmgrd on another machine, because adopt is not "
+                    + "connected to Postgres. A running repmgrd will promote a standby when this Postgres "
+                    + "stops, and may have done so already. Before you start matriarchd, make sure that no "
                     + "repmgrd runs and that no other server is a primary")
         }
         if managers.contains(.repmgr), !isStandby {
@@ -171,7 +171,7 @@ struct FormerManager {
         }
         return warnings
             + (try managers.flatMap { try $0.enabledUnits() }).map {
-                "WARNING: \($0) starts at the next boot. If that service manages this data "
+                "WARNING: \($0) will start at the next boot. If that service manages this data "
                     + "directory, run: systemctl disable \($0)"
             }
     }

@@ -43,10 +43,11 @@ struct ManagerProcess {
     var obstacle: String {
         let what =
             dataDirectory == nil
-            ? "may manage this data directory (could not tell from its configuration)"
+            ? "may be managing this data directory, but its configuration does not show which "
+                + "directory it manages"
             : "manages this data directory"
-        return "\(manager.daemon) (process \(pid)) \(what). It must be stopped, even if it is paused: "
-            + "\(manager.remedy)"
+        return "\(manager.daemon) (process \(pid)) \(what). That process must be stopped, even if it is "
+            + "paused: \(manager.remedy)"
     }
 
     private var hasOtherNetwork: Bool {

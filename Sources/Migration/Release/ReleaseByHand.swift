@@ -27,17 +27,18 @@ public struct ReleaseByHand {
         }
         if Files.exists(member.instance.standbySignal) {
             return [
-                "The cluster as a whole is not being released. Only this node is released, and it "
-                    + "stays a standby"
+                "Only this node is released from Matriarch's control, and it stays a standby. The "
+                    + "cluster as a whole is not being released"
             ]
         }
         // The others may have committed what this member only accepted.
         for document in [member.document, newest] where document.primaryMember?.name != member.name {
             throw PostgresError.refused(
                 Self.doing,
-                "the last primary that this node knows is \(document.primaryMember?.name ?? "none"): "
-                    + "start matriarchd so that this node rejoins the cluster, or create standby.signal in "
-                    + "the data directory to release it as a standby")
+                "according to this node's last information, the primary is "
+                    + "\(document.primaryMember?.name ?? "none"). Start matriarchd so that this node "
+                    + "rejoins the cluster, or create standby.signal in the data directory to release this "
+                    + "node as a standby")
         }
         let others = member.document.members.filter { $0.id.name != member.name }
         let unseen = try others.filter { try !isProvenStandby($0) && $0.kind == .data }.map(\.id.name)
@@ -47,13 +48,13 @@ public struct ReleaseByHand {
             throw PostgresError.refused(
                 Self.doing,
                 "\(signOfSuccessor). Release \(names) first, and start Postgres on each. If none of "
-                    + "them is a primary, run this command again. If one is, first create standby.signal "
-                    + "in this node's data directory")
+                    + "them is a primary, run this command again. If one of them is a primary, first create "
+                    + "standby.signal in this node's data directory")
         }
         return [
-            "WARNING: there will be two primaries if another member was promoted, or is running "
-                + "where this node can't reach it. This node was the primary when its agent last ran, "
-                + "and neither an agent nor Postgres answers on \(names)",
+            "WARNING: this node will start as a primary, because it was the primary when its agent "
+                + "last ran. It gets no answer from the agent or from Postgres on \(names). If another "
+                + "member was promoted, or is still running but unreachable, there will be two primaries",
             "WARNING: release the other members too, before matriarchd starts on any of them. "
                 + "Otherwise their agents would elect a new primary",
         ]
@@ -77,8 +78,8 @@ public struct ReleaseByHand {
         if Self.answers(other.address, other.peerPort) {
             throw PostgresError.refused(
                 Self.doing,
-                "the agent of \(other.id) answers, and may promote another member: start matriarchd here, "
-                    + "and run `matriarch release` again")
+                "the agent of \(other.id) is still running, and may promote another member: start "
+                    + "matriarchd here, and run `matriarch release` again")
         }
         guard other.kind == .data else { return false }
         let ports = Set([other.postgresPort, member.port(of: other)]).sorted().filter {
@@ -107,7 +108,7 @@ public struct ReleaseByHand {
             let limit = Deadline.after(Self.timeout)
             let row = try Connection.open(parameters, until: limit).query(question, until: limit).first
             guard row?[0] == "t", let timeline = row?[1].flatMap({ Timeline($0) }) else {
-                return "a primary answers there"
+                return "a primary answers on that port"
             }
             return timeline > member.document.primary?.timeline ?? 0
                 ? "the standby on that port is on a later timeline than this node" : nil

@@ -104,7 +104,9 @@ public struct ReleasedMember {
     /// One sentence for the operator.
     public var role: String {
         if staysPrimary { return "a plain primary on port \(port)" }
-        guard let upstream else { return "a plain standby on port \(port), which follows no primary" }
+        guard let upstream else {
+            return "a plain standby on port \(port), which does not replicate from any primary"
+        }
         return "a plain standby on port \(port), which follows \(upstream.id) "
             + "(\(upstream.address), port \(port(of: upstream)))"
     }

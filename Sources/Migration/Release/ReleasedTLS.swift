@@ -57,8 +57,8 @@ struct ReleasedTLS {
         files[Self.serverName] = try authority.server(names: names, until: end)
         settings += [("ssl_cert_file", Self.serverName), ("ssl_key_file", Self.serverName)]
         notes.append(
-            "TLS: \(Self.serverName) expires on \(WallClock.iso8601((end, 0)).prefix(10)), and "
-                + "nothing renews it. Clients verify it with the same CA certificate as before "
+            "TLS: \(Self.serverName) expires on \(WallClock.iso8601((end, 0)).prefix(10)), and will "
+                + "not be renewed automatically. Clients verify it with the same CA certificate as before "
                 + "(\(Self.authorityName))")
     }
 

@@ -71,7 +71,8 @@ extension PostgresInstance {
                 let verdict = rule?.isReject == false ? "allowed" : "refused"
                 let cause = line.map { " by line \($0) (\(rule?.method ?? ""))" } ?? ""
                 remarks.append(
-                    "on \(member), which has no data, a client from \(client.host) is \(verdict)\(cause)")
+                    "through the proxy of \(member), a member without data, a client from "
+                        + "\(client.host) is \(verdict)\(cause)")
             }
         }
         return remarks

@@ -66,9 +66,8 @@ extension PostgresInstance {
                 "the superuser \(role.name) may log in from anywhere"
                     + (line.map { ", by line \($0) of the rules (\(rule.method))" } ?? ": no rules are set"),
                 remedy:
-                    "matriarch access show > rules.conf; in that file, list the networks that "
-                    + "\(role.name) may log in from; "
-                    + "matriarch access set rules.conf")
+                    "run `matriarch access show > rules.conf`, list in that file the networks that "
+                    + "\(role.name) may log in from, and then run `matriarch access set rules.conf`")
             if rule.method == "trust" { finding.isAdvice = nil }
             return finding
         }

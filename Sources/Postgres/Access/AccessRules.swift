@@ -290,7 +290,7 @@ package struct AccessRules {
 
     /// What a generated pg_hba says of rules that it leaves out.
     package static func failure(in hba: String) -> String? {
-        reason(in: hba).map { "no client may log in here, since \($0)" }
+        reason(in: hba).map { "no client may log in on this member, since \($0)" }
     }
 
     private static func reason(in hba: String) -> String? {

@@ -73,12 +73,13 @@ extension PostgresInstance {
         {
             return AccessError(
                 line: line,
-                "there is no map \(map), so nobody can log in by this line: provide the user name map "
+                "there is no map \(map), so this rule lets nobody log in: provide the user name map "
                     + "with --ident FILE"
             )
         }
         guard rule.kind != .local, rule.method == "trust" else { return nil }
-        return AccessError(line: line, "trust lets these clients in without a password")
+        return AccessError(
+            line: line, "trust lets the clients that match this rule log in without a password")
     }
 
     private func loopbackWarnings(_ client: ClientRules, _ own: OwnNetworks, _ members: [String])
@@ -89,9 +90,9 @@ extension PostgresInstance {
         {
             AccessError(
                 line: $0.line.number,
-                "\($0.method) for loopback does not apply on members without data "
-                    + "(\(members.joined(separator: ", "))): for local clients on those members, add a "
-                    + "line with a password method, or a line for the member's own address")
+                "this \($0.method) rule for a loopback address does not apply on members without data "
+                    + "(\(members.joined(separator: ", "))): for local clients on those members, add a line "
+                    + "with a password method, or a line for the member's own address")
         }
     }
 
@@ -104,9 +105,11 @@ extension PostgresInstance {
                     network.isLoopback && (members.isEmpty || rule.trustsMachine)
                 }
             }
-            if try isShutOut(nil) { return [AccessError("no line lets anybody in from another machine")] }
+            if try isShutOut(nil) {
+                return [AccessError("no access rule lets anybody log in from another machine")]
+            }
             guard try matcher.superusers().allSatisfy({ try isShutOut($0.name) }) else { return [] }
-            return [AccessError("no line lets a superuser in from another machine")]
+            return [AccessError("no access rule lets a superuser log in from another machine")]
         } catch {
             // Only a warning is missing then, and the other members give it too.
             Log.info("the agent can't query the roles of Postgres", [("error", "\(error)")])

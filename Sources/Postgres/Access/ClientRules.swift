@@ -25,8 +25,8 @@ package struct ClientRules {
         }
         if rules.isEmpty {
             throw AccessError(
-                "there is no rule: `matriarch access reset` restores the default rules, and "
-                    + "`host all all all reject` refuses everybody")
+                "the file contains no access rule. To restore the default rules, run `matriarch "
+                    + "access reset`. To refuse all clients, write the rule `host all all all reject`")
         }
         do { maps = try AccessLine.all(in: ident).filter { !$0.fields.isEmpty } } catch {
             throw error.inIdent
@@ -66,7 +66,8 @@ package struct ClientRules {
 
     private static func refusal(toMap line: AccessLine) -> String? {
         guard line.fields.count == 3, line.fields.allSatisfy({ $0.count == 1 }) else {
-            return "the form is MAP SYSTEM-USER ROLE: put a name with spaces or commas in double quotes"
+            return "a line of a user name map must have the form MAP SYSTEM-USER ROLE: put a name with "
+                + "spaces or commas in double quotes"
         }
         if line.fields.joined().contains(where: { $0.file != nil }) { return unread }
         let name = line.fields[0][0].value

@@ -43,8 +43,8 @@ package struct LoopbackClasses {
         }
         guard size > Self.mostBytes else { return }
         Log.error(
-            "there are too many access rules to repeat them for each proxy member, so local clients of "
-                + "some proxy members are refused"
+            "local clients of some proxy members are refused, because there are too many access rules "
+                + "to repeat them in pg_hba.conf for each proxy member"
         )
     }
 

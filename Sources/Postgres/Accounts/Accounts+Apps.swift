@@ -66,14 +66,16 @@ extension Accounts {
             throw PostgresError.refused(
                 doing,
                 owner == name
-                    ? "it is attached already; to give it a new password, run `matriarch detach` first"
+                    ? "the app is attached already; to give the app a new password, run `matriarch "
+                        + "detach` first"
                     : "a role of that name already exists, without a database of its own: choose another "
                         + "name, or remove the role with `matriarch user drop`"
             )
         }
         if let owner, owner != detached {
             throw PostgresError.refused(
-                doing, "there is a database of that name already, which \(owner) owns: choose another name")
+                doing, "a database of that name already exists, and is owned by \(owner): choose another name"
+            )
         }
         let role = try findRole(detached, doing)
         if role?.canLogin == true {
@@ -89,15 +91,17 @@ extension Accounts {
         let doing = "detaching \(name)"
         let detached = Accounts.detachedName(name)
         guard let role = try findRole(name, doing) else {
-            throw PostgresError.refused(doing, "it is not attached")
+            throw PostgresError.refused(doing, "the app is not attached")
         }
         guard try findOwner(ofDatabase: name) == name else {
             throw PostgresError.refused(
-                doing, "it is not attached: there is a role of that name, without a database of its own")
+                doing, "the app is not attached: a role of that name exists, but has no database of its own")
         }
         if try findRole(detached, doing) != nil {
             throw PostgresError.refused(
-                doing, "there is a role \(detached) already: drop or rename that role")
+                doing,
+                "the app's role would be renamed to \(detached), but a role of that name already "
+                    + "exists: drop or rename that role")
         }
         let newName = try Identifier.quoted(detached)
         try shutOut(role)

@@ -161,7 +161,7 @@ public struct Accounts {
         if rows.cells.isEmpty { return nil }
         let databases = rows.firstColumn.joined(separator: ", ")
         return PostgresError.refused(
-            doing, "it owns objects in \(databases): drop them, or transfer them with `reassign owned`")
+            doing, "the role owns objects in \(databases): drop them, or transfer them with `reassign owned`")
     }
 
     private func otherDatabases(thatKnow role: Role) throws(PostgresError) -> [String] {
@@ -323,7 +323,8 @@ enum Identifier {
     static func quoted(_ name: String) throws(PostgresError) -> String {
         guard !name.isEmpty, name.utf8.count <= longest, !name.utf8.contains(0) else {
             throw PostgresError.refused(
-                "the name '\(name)'", "it must be 1 to \(longest) bytes long and contain no NUL character")
+                "the name '\(name)'", "a name must be 1 to \(longest) bytes long and contain no NUL character"
+            )
         }
         // By scalars: a quote with an accent on it is another Character, and a quote to Postgres.
         return "\"" + name.unicodeScalars.map { $0 == "\"" ? "\"\"" : String($0) }.joined() + "\""

@@ -46,9 +46,9 @@ struct CollationRecord: Codable, Equatable {
         if let wanted = needed == nil ? use.outdatedVersion : needed?.version,
             let own = use.behaviour.version, wanted != own
         {
-            return "has version \(own) here, but the indexes need version \(wanted)"
+            return "has version \(own) on this member, but the indexes need version \(wanted)"
         }
-        return "\(use.aspect.verb) differently here than on the primary"
+        return "\(use.aspect.verb) differently on this member than on the primary"
     }
 
     /// Records a collation of the primary.

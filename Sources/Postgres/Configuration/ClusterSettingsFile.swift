@@ -78,7 +78,9 @@ package struct ClusterSettingsFile {
         let suspects = lines.filter { names?.contains(Self.name(in: $0)) ?? true }
         let kept = suspects.isEmpty ? lines : suspects
         let line = reason.split(whereSeparator: \.isNewline).joined(separator: " ")
-        Log.warning("Postgres runs with the cluster's previous settings", [("reason", line)])
+        Log.warning(
+            "Postgres did not start with the changed cluster-wide settings, so the previous settings "
+                + "were restored on this member", [("reason", line)])
         if !kept.isEmpty { try Files.replace(refusalPath, ([line] + kept).map { $0 + "\n" }.joined()) }
     }
 

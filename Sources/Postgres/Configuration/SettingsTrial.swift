@@ -140,19 +140,19 @@ extension PostgresInstance {
             return "matriarchd manages this setting, because failover depends on it"
         }
         if setting.name == "db_user_namespace" {
-            return "it changes the name of every role, so no role could log in"
+            return "this setting changes the name of every role, so no role could log in"
         }
         if setting.name == "recovery_min_apply_delay" {
             return
-                "if it were set for the whole cluster, no standby could take over: set it in "
-                + "postgresql.conf on one standby"
+                "if replay were delayed on all members, no standby could take over in a failover: set "
+                + "this parameter in postgresql.conf on one standby"
         }
         if setting.name == "max_connections", let wanted = Int(setting.value),
             wanted <= ManagedSettings.reservedConnections
         {
             return
-                "\(ManagedSettings.reservedConnections) connections are kept for superusers, so the "
-                + "value must be higher than that"
+                "\(ManagedSettings.reservedConnections) connections are reserved for superusers, so "
+                + "the value must be higher than that"
         }
         return nil
     }

@@ -57,7 +57,9 @@ package struct AgentDatabase {
         if try borrowed.query(known, [Self.spare], until: limit).cells.isEmpty {
             do throws(PostgresError) {
                 _ = try borrowed.query("create database \(Self.spare) template template0", until: limit)
-                Log.notice("the database \(Self.usual) accepts no connections: the agent uses \(Self.spare)")
+                Log.notice(
+                    "the database \(Self.usual) accepts no connections, so the agent uses the "
+                        + "database \(Self.spare) instead")
             } catch {
                 // Another thread was first.
                 guard ["42P04", "23505"].contains(error.state?.code) else { throw error }

@@ -28,7 +28,7 @@ struct DamageSearch {
         if checksClone { try next.ofClone?.advance(&pages, until: deadline) }
         if record.isCloneUnchecked, let path = pages.keys.min() {
             try PreviousData(instance: instance).keep(
-                because: "the data that replaced it has a damaged page in \(path)")
+                because: "the new clone that replaced this directory has a damaged page in \(path)")
         }
         self = next
         DamageRecord.change(instance) { record in

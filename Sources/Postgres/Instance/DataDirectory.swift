@@ -39,14 +39,15 @@ package enum DataDirectory {
         guard owner == OwnUser.uid else {
             throw PostgresError.refused(
                 directory,
-                "it belongs to \(OwnUser.name(of: owner)), but Postgres would run as \(OwnUser.name). "
-                    + "If data_directory is right and no other server uses it, run: chown -R "
-                    + "\(OwnUser.name) \(directory.shellQuoted)"
+                "the data directory belongs to \(OwnUser.name(of: owner)), but Postgres would run as "
+                    + "\(OwnUser.name). If data_directory is right and no other server uses it, run: chown "
+                    + "-R \(OwnUser.name) \(directory.shellQuoted)"
             )
         }
         guard Files.exists(instance.data("PG_VERSION")) else {
             throw PostgresError.refused(
-                directory, "it is neither empty nor a Postgres data directory: PG_VERSION is missing")
+                directory,
+                "the directory is not empty, but is not a Postgres data directory: PG_VERSION is missing")
         }
         let version = try version(instance)
         let binaries = try binaryVersion(instance)
@@ -55,9 +56,9 @@ package enum DataDirectory {
             let bin = instance.binDirectory
             throw PostgresError.refused(
                 directory,
-                "it was made by Postgres \(version), but \(bin) has Postgres \(binaries): set "
-                    + "postgres_bin_directory to the programs of version \(version); to change the "
-                    + "version, use `matriarch upgrade`"
+                "the data directory was created by Postgres \(version), but \(bin) has Postgres "
+                    + "\(binaries). Set postgres_bin_directory to the programs of version \(version). To "
+                    + "change the version, use `matriarch upgrade`"
             )
         }
     }
@@ -67,7 +68,7 @@ package enum DataDirectory {
         try checkKind(instance)
         guard Files.exists(instance.data("global/pg_control")) || Files.exists(instance.tornMarker) else {
             throw PostgresError.refused(
-                instance.dataDirectory, "its control file global/pg_control is missing")
+                instance.dataDirectory, "the control file global/pg_control is missing")
         }
     }
 
@@ -81,7 +82,9 @@ package enum DataDirectory {
         }
         if try UpgradeFiles(instance: instance).record()?.stage.step.barsOldData == true {
             throw PostgresError.refused(
-                instance.dataDirectory, "pg_upgrade has begun to work on this directory")
+                instance.dataDirectory,
+                "Postgres must not be started in this directory, because pg_upgrade has begun to "
+                    + "work on it")
         }
     }
 
@@ -112,7 +115,7 @@ package enum DataDirectory {
         guard previous.exists, !previous.isKept, !DamageRecord.of(instance).isCloneUnchecked else { return }
         do {
             try previous.remove(version: binaryVersion(instance))
-            Log.notice("the clone is valid: the old data directory is removed")
+            Log.notice("the old data directory was removed, because the new clone is valid")
         } catch {
             Log.warning("the old data directory can't be removed", [("error", "\(error)")])
         }

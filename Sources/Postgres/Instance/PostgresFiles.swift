@@ -124,7 +124,8 @@ package enum PostgresFiles {
     private static func copyFile(_ old: String, to new: String) throws {
         if let target = Files.target(of: old) { return try Files.replaceLink(new, to: target) }
         guard Files.kind(of: old) == S_IFREG else {
-            throw PostgresError.refused("copying \(old)", "it is not a regular file: remove it")
+            throw PostgresError.refused(
+                "copying \(old)", "only regular files and links can be copied: remove this file")
         }
         try Files.copyDurably(old, to: new)
         let mode = try Files.mode(of: old)

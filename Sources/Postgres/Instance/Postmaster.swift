@@ -125,7 +125,9 @@ package struct Postmaster {
                 return handle.waitUntilGone(until: .after(Self.timeout / 10)) ? true : nil
             }
             if hasEnded == true { continue }
-            Log.warning("the walreceiver does not exit: killing it", [("pid", String(handle.pid))])
+            Log.warning(
+                "the walreceiver process did not exit in time, and is being killed",
+                [("pid", String(handle.pid))])
             try handle.signal(SIGKILL)
             guard handle.waitUntilGone(until: .after(Self.timeout)) else {
                 throw PostgresError.refused(

@@ -55,8 +55,8 @@ extension PostgresInstance {
             let least = PostgresVersion(major: major).firstMinorThatWaits, minor < least
         else { return nil }
         return Failure(
-            "synchronous_mode: PostgreSQL \(major).\(minor) can acknowledge writes during its startup "
-                + "that no standby has received. This is fixed in \(major).\(least)"
+            "synchronous_mode: during its startup, PostgreSQL \(major).\(minor) can acknowledge "
+                + "writes that no standby has received. This is fixed in \(major).\(least)"
         )
     }
 
@@ -102,8 +102,8 @@ extension PostgresInstance {
                 continue
             }
             throw Failure(
-                "data_directory = '\(dataDirectory)': \(parent): \(error.reason): "
-                    + "\(OwnUser.name) must be able to create directories there")
+                "data_directory = '\(dataDirectory)': \(OwnUser.name) must be able to create "
+                    + "directories in \(parent): \(error.reason)")
         }
     }
 }

@@ -64,7 +64,8 @@ struct PreviousData {
     func keep(because reason: String) throws {
         guard Files.exists(instance.previousDirectory), !isKept else { return }
         try Files.replaceDurably(keepMarker, Array((reason + "\n").utf8))
-        Log.warning("\(instance.previousDirectory) stays until you remove it: \(reason)")
+        Log.warning(
+            "the old data directory \(instance.previousDirectory) stays until you remove it: \(reason)")
     }
 
     /// Frees the place of kept data, with its WAL and tablespaces, for the next data that is replaced. An
@@ -83,7 +84,7 @@ struct PreviousData {
             try Files.replaceLink(link, to: target + suffix)
         }
         try Files.renameDurably(directory, to: directory + suffix)
-        Log.notice("the kept data of \(directory) is now in \(directory + suffix)")
+        Log.notice("the old data that was kept in \(directory) was moved to \(directory + suffix)")
     }
 
     /// Kept data is only set aside.

@@ -26,7 +26,7 @@ extension PostgresInstance {
             try Files.makeDirectory(Files.directory(of: file))
             try Files.replaceDurably(file, Array(text.utf8.suffix(Self.mostLogBytes)))
             return " (log: \(file))"
-        } catch { return " (its log can't be kept: \(error))" }
+        } catch { return " (the program's log could not be saved: \(error))" }
     }
 
     package func cause(ofFailed program: String, saying text: String) -> String {

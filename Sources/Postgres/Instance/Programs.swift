@@ -34,7 +34,7 @@ extension PostgresInstance {
     package func find(
         _ programs: PostgresPrograms, needing names: [String] = ["postgres"],
         remedy: String =
-            "install it on this member, or give the directory of its programs with --bin-directory"
+            "install that version on this member, or give the directory of its programs with --bin-directory"
     ) throws -> String {
         let major = programs.major
         let beside = binDirectory.replacing(#/\d+/bin\/*$/#, with: "\(major)/bin")

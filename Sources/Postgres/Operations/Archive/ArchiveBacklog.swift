@@ -50,7 +50,11 @@ struct ArchiveBacklog {
         if !missing.isEmpty {
             parts.append("the archive may have a gap, because no member has \(list(missing))")
         }
-        if !differing.isEmpty { parts.append("the archive has different content for \(list(differing))") }
+        if !differing.isEmpty {
+            parts.append(
+                "the archive already has a file of the same name, but with different content, for "
+                    + "\(list(differing))")
+        }
         return parts.isEmpty ? nil : parts.joined(separator: "; ") + ": take a new base backup"
     }
 

@@ -62,7 +62,7 @@ struct ArchiveCommand {
         do {
             let (exit, said) = try run(text, name)
             return exit.isSuccess ? nil : cause(exit, said)
-        } catch is TimedOut { return "the command did not finish within \(limit)" }
+        } catch is TimedOut { return "the archive command did not finish within \(limit)" }
     }
 
     /// Everybody can read the status, and a program may repeat its arguments. So the words of the command
@@ -73,7 +73,7 @@ struct ArchiveCommand {
         let hidden = SecretSettings.placeholder
         let lines = words.reduce(PostgresInstance.errorLines(said)) { $0.replacing($1, with: hidden) }
             .replacing(#/:\/\/[^\/@\s]*@/#, with: "://\(hidden)@")
-        if lines.isEmpty { return "the command ended with \(exit) and printed no error message" }
+        if lines.isEmpty { return "the archive command ended with \(exit) and printed no error message" }
         return lines.prefix(500) + context.instance.keepLog(of: "archive_command", said)
     }
 
@@ -104,7 +104,9 @@ struct ArchiveCommand {
             if isPlaceholder { return .archived }
             return exit == .status(11)
                 ? .failed("the archive has an incomplete copy of this file: remove that copy") : .differs
-        default: return .failed("the check whether the archive already has this file ended with \(exit)")
+        default:
+            return .failed(
+                "could not check whether the archive already has this file: the check ended with \(exit)")
         }
     }
 

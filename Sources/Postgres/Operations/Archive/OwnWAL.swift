@@ -37,7 +37,7 @@ struct OwnWAL {
             if isInherited { survey.blocker = name }
         } else if head.since.elapsed >= timeout {
             survey.failure =
-                "\(head.name) has been waiting to be archived for \(timeout) or more: archiving hangs"
+                "WAL archiving hangs: \(head.name) has been waiting to be archived for \(timeout) or more"
         }
         // An archiver that has given up would sleep for a minute.
         if head.name == before?.name { try primary.archiver.wake() }

@@ -19,8 +19,9 @@ struct BaseBackup {
         arguments += spaces.flatMap { ["-T", $0.mapping] } + (walStaging.map { ["--waldir", $0] } ?? [])
         if plan.isSourceDamaged {
             context.note(
-                "\(plan.source.member) has damaged pages, but no other member can be cloned from. The "
-                    + "clone will contain the damaged pages; this member's old data, if any, is kept"
+                "\(plan.source.member) has damaged pages, but is the only member that can be cloned "
+                    + "from. The clone will contain the damaged pages; this member's old data, if any, is "
+                    + "kept"
             )
             arguments.append("--no-verify-checksums")
         }
@@ -30,8 +31,8 @@ struct BaseBackup {
             let bytes = try Files.listIfPresent(wal).reduce(0) { $0 + (Files.size(of: "\(wal)/\($1)") ?? 0) }
             context.verified.note(cloneWAL: bytes)
             context.note(
-                "the next clone reserves disk space for the \(bytes.byteSize) of WAL that arrived "
-                    + "during this attempt"
+                "the disk became full during the clone. The next attempt will reserve disk space for "
+                    + "the \(bytes.byteSize) of WAL that arrived during this attempt"
             )
             throw error
         }

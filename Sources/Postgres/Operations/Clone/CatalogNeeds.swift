@@ -31,7 +31,7 @@ struct CatalogNeeds {
             let text =
                 "collation version \(theirs) of \(locale == nil ? "glibc" : "ICU") (database "
                 + "\(Self.some(group.map(\.name)))); this machine has \(here). Indexes on text may miss "
-                + "rows here: reindex if this member becomes primary"
+                + "rows on this member: reindex if this member becomes primary"
             lacks.append(Lack(text: text, isVital: false))
         }
         return lacks + (try extensions())
