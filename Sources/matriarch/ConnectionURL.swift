@@ -24,7 +24,9 @@ enum URLFormat: String, CaseIterable {
     /// Tells that there are other formats, and which drivers need them.
     var hint: String {
         let others = Self.allCases.filter { $0 != self }.map { "  --format \($0.rawValue): \($0.drivers)" }
-        let first = "this URL is in the \(rawValue) format. `attach` and `url` can also print these formats:"
+        let first =
+            "this URL is in the \(rawValue) format. For other drivers, give `matriarch url` or `matriarch "
+            + "attach` one of these options:"
         return ([first] + others).joined(separator: "\n")
     }
 

@@ -178,7 +178,7 @@ extension StandardOutput {
     /// Prints a value of the command line in the same JSON format as the agent uses.
     static func write(jsonOf value: some Encodable) {
         do { write(json: try JSON.bytes(of: value)) } catch {
-            warn("the answer can't be encoded as JSON: \(error)")
+            warn("internal error: the answer can't be encoded as JSON: \(error)")
         }
     }
 }

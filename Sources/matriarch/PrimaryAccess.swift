@@ -51,8 +51,8 @@ struct PrimaryAccess {
             return "unset PGUSER: the agent on the primary then runs this command, and needs no password"
         }
         return
-            "this command needs no password if matriarchd is running on this node and on the primary: start "
-            + "matriarchd, run the command on another member, or set PGUSER and PGPASSWORD"
+            "start matriarchd, run the command on another member, or set PGUSER and PGPASSWORD. This "
+            + "command needs no password if matriarchd is running on this node and on the primary"
     }
 
     var controlSocket: String { ControlServer.socketPath(configuration.runtimeDirectory) }

@@ -58,7 +58,7 @@ struct Rotation {
                 let progress = try progress()
                 if progress.isStored { return (status, progress) }
                 lacking =
-                    "this node has not yet written the new value to its file"
+                    "this node has not yet written the new secret or password to disk"
                     + (progress.failure.map { ": \($0)" } ?? "")
             }
             return nil
@@ -66,7 +66,9 @@ struct Rotation {
         if let outcome { return outcome }
         throw Failure(
             poller.codeWhenLate,
-            "not done within \(Self.timeout.wholeSeconds) s, but the cluster keeps trying: \(lacking)")
+            "the rotation did not finish within \(Self.timeout.wholeSeconds) s, but the cluster keeps "
+                + "trying: \(lacking)"
+        )
     }
 
     /// - Returns: the version of the document that holds the rotation.

@@ -11,7 +11,7 @@ struct RestartCommand: Subcommand {
 
     func run() -> ExitCode {
         if invocation[.node] != nil, invocation.has(.rolling) {
-            return fail(.usage, "NODE and --rolling exclude each other")
+            return fail(.usage, "NODE and --rolling can't be used together")
         }
         let schedule = ScheduleCommand(conversation: conversation)
         if let time = invocation[.at] { return schedule.add(at: time) }
@@ -29,6 +29,7 @@ struct RestartCommand: Subcommand {
             done.content.append(line)
             conversation.tell(line.printed)
         }
+        if code == .done { conversation.tell("The rolling restart is done") }
         if code == .done, invocation.wantsJSON { StandardOutput.write(jsonOf: done) }
         return code
     }

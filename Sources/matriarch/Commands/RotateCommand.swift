@@ -30,7 +30,9 @@ struct RotateCommand: Subcommand {
             let missing = (status.security?.withFormerSecret ?? []).filter { !lostProxies.contains($0) }
             if !missing.isEmpty {
                 let names = SecurityStatus.laggards(missing, away: status.away)
-                throw Rotation.Failure(.tryAgain, "the previous rotation has not reached \(names)")
+                throw Rotation.Failure(
+                    .tryAgain, "the previous rotation is not finished: the new keys have not reached \(names)"
+                )
             }
             return .planOfSecret(before, status)
         }
@@ -38,7 +40,7 @@ struct RotateCommand: Subcommand {
         let (status, progress) = try rotation.carryOut(new) { status, security in
             let waiting = status.reachable(among: security.withFormerSecret)
             return waiting.isEmpty
-                ? nil : "the new keys are not in force on \(waiting.joined(separator: ", "))"
+                ? nil : "the new keys are not yet in use on \(waiting.joined(separator: ", "))"
         }
         return .secret(progress, status)
     }
@@ -57,7 +59,7 @@ struct RotateCommand: Subcommand {
             guard let primary = status.primary, status.writable else { return "no primary accepts writes" }
             let waiting = security.pending.filter { $0 == primary || !status.away.contains($0) }
             guard waiting.isEmpty else {
-                return "the new password is not in force on \(waiting.joined(separator: ", "))"
+                return "the new password is not yet in use on \(waiting.joined(separator: ", "))"
             }
             guard role == .replication, security.isPasswordSpreading, status.away.isEmpty else { return nil }
             let end = replayEnd ?? Deadline.after(Self.replayTime)

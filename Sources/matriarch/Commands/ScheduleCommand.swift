@@ -10,7 +10,7 @@ struct ScheduleCommand: Subcommand {
 
     func add(at text: String) -> ExitCode {
         if let flag = [Flag.abort, .force].first(where: invocation.has) {
-            return fail(.usage, "--at and --\(flag) exclude each other")
+            return fail(.usage, "--at and --\(flag) can't be used together")
         }
         let time: ScheduleTime
         do { time = try ScheduleTime(text) } catch { return fail(.usage, "--at \(error)") }
@@ -24,7 +24,9 @@ struct ScheduleCommand: Subcommand {
         }
         if invocation.has(.dryRun) {
             let date = ScheduledCommand(kind, at: time.seconds, member: nil).date
-            conversation.tell("Would schedule a switchover for \(date). If it were due now:")
+            conversation.tell(
+                "Would schedule a switchover for \(date). This is what the switchover would do if it ran now:"
+            )
             return FailoverCommand(conversation: conversation(at: nil)).run()
         }
         var isLost = false
@@ -59,8 +61,9 @@ struct ScheduleCommand: Subcommand {
         }
         if code == .done, let waiting {
             Transcript.complain(
-                "warning: a \(waiting.text) is still scheduled for \(waiting.date): run the command "
-                    + "with --abort again to cancel it\n")
+                "warning: a \(waiting.text) is still scheduled for \(waiting.date). To cancel that one "
+                    + "too, run `matriarch switchover --abort` again\n"
+            )
         }
         return code
     }

@@ -13,7 +13,7 @@ struct SecretCommand: Subcommand {
             let secret = try ClusterSecret.create(path)
             let lines = [
                 "\(path) written, fingerprint \(secret.fingerprint)",
-                "Copy it to every member, mode 0600, owned by postgres, and set",
+                "Copy this file to every member (owner postgres, mode 0600), and set in matriarch.conf:",
                 "cluster_secret_file = '\(path)'",
             ]
             return succeed(Receipt.secret(file: path, fingerprint: secret.fingerprint), lines: lines)

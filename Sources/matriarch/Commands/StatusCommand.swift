@@ -11,7 +11,7 @@ struct StatusCommand: Subcommand {
 
     func run() -> ExitCode {
         guard invocation.has(.watch) else { return show() }
-        if invocation.has(.check) { return fail(.usage, "--check and --watch exclude each other") }
+        if invocation.has(.check) { return fail(.usage, "--check and --watch can't be used together") }
         if !StandardOutput.isTerminal || invocation.wantsJSON { return repeatedly() }
         return watch()
     }

@@ -14,8 +14,8 @@ struct URLCommand: Subcommand {
         guard named.isEmpty || invocation[.region] == nil else {
             return fail(
                 .usage,
-                "--region and --host exclude each other: --region sorts the members in the URL, "
-                    + "and --host replaces them"
+                "--region and --host can't be used together: --region sorts the members in the URL, and "
+                    + "--host replaces them"
             )
         }
         var poller = StatusPoller(conversation)

@@ -32,7 +32,7 @@ struct UpgradeCommand: Subcommand {
         guard let plan = plan?.answer else { return code }
         for line in plan.lines { conversation.tell("- \(line)") }
         if invocation.has(.dryRun) {
-            let closing = "no member found an obstacle; nothing was changed"
+            let closing = "no member found a problem that prevents the upgrade; nothing was changed"
             return succeed(Both(first: plan, second: findings), lines: [closing])
         }
         guard invocation.has(.yes) || Conversation.confirm() else { return .refused }
@@ -146,7 +146,7 @@ struct UpgradeCommand: Subcommand {
         let (code, accepted) = conversation.askForChange(arguments)
         guard let answer = accepted?.answer else { return code }
         var poller = StatusPoller(conversation)
-        var (told, reason) = ("", "the request is not committed yet")
+        var (told, reason) = ("", "a majority of the voters has not confirmed the request yet")
         let outcome = Wait.run(Self.timeout, every: .milliseconds(100)) { wait -> ExitCode? in
             guard let status = poller.poll(), let version = status.document,
                 version >= answer.document ?? version

@@ -21,6 +21,6 @@ struct ChecksView {
     }
 
     private static let legend =
-        "The CHECKS column of `matriarch status` counts the groups pg, vm and role. Readiness "
-        + "problems are listed below the status table."
+        "The CHECKS column of `matriarch status` counts only the checks in the groups pg, vm and role. "
+        + "That command lists failed readiness checks below its table."
 }

@@ -23,7 +23,7 @@ struct DoctorView {
     var verdict: String {
         switch problemCount {
         case 0 where findings.contains(where: { $0.isAdvice == true }):
-            "No problems need attention, provided that the warnings describe what you intended"
+            "No problems need attention, if the setup that the warnings above describe is intentional"
         case 0: "No problems need attention"
         case 1: "1 problem needs attention"
         default: "\(problemCount) problems need attention"

@@ -39,7 +39,7 @@ struct ExplainView {
     }
 
     private func verdict(_ member: Explanation.Candidate) -> String {
-        if member.name == told.primary { return screen.paint("leads", .good) }
+        if member.name == told.primary { return screen.paint("primary", .good) }
         return member.canLead ? screen.paint("yes", .good) : screen.paint("no", .warning)
     }
 

@@ -20,7 +20,8 @@ struct RegionStory: SwitchoverStory {
     func opening() -> [String] {
         [
             "Moving the primary role to region \(region), where \(target) becomes primary",
-            "While the primary accepts writes, `matriarch failover --abort` cancels the move",
+            "You can cancel the move with `matriarch failover --abort` as long as the old primary accepts "
+                + "writes",
         ]
     }
 
@@ -35,7 +36,8 @@ struct RegionStory: SwitchoverStory {
         }
         let syncStandbys = here.filter { report.synchronous.standbys.contains($0.name) }
         tell(
-            "copies", !syncStandbys.isEmpty, "Commits wait for standbys in \(region): \(names(syncStandbys))")
+            "copies", !syncStandbys.isEmpty,
+            "Commits now wait for synchronous standbys in \(region): \(names(syncStandbys))")
         let votes = here.filter(\.voter)
         tell(
             "votes", report.primaryRegion == region && !votes.isEmpty,
@@ -48,7 +50,9 @@ struct RegionStory: SwitchoverStory {
         tell(
             "role", isThere && report.writable,
             "\(primary) accepts writes in \(region), timeline \(report.timeline ?? 0)")
-        tell("end", report.isLed(from: region), "The leadership is in \(region): \(primary) is primary")
+        tell(
+            "end", report.isLed(from: region),
+            "The move to region \(region) is complete: \(primary) is primary")
         return lines
     }
 

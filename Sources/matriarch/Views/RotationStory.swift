@@ -38,10 +38,10 @@ struct RotationStory: Encodable {
     static func secret(_ progress: RotationProgress, _ status: StatusReport) -> RotationStory {
         var lines: [String]
         if let fingerprint = progress.fingerprint, let file = progress.file {
-            lines = ["The cluster secret is rotated, fingerprint \(fingerprint)"]
+            lines = ["The cluster secret was rotated; the new fingerprint is \(fingerprint)"]
             lines.append("New members need a copy of \(file)")
         } else {
-            lines = ["The agents' certificate authority is replaced"]
+            lines = ["The agents' certificate authority was replaced"]
             lines.append(
                 "This node has no cluster secret: if another member has one, run this "
                     + "command on that member too"
@@ -66,7 +66,7 @@ struct RotationStory: Encodable {
             lines.append(
                 "Clients should replace their sslrootcert file with the output of "
                     + "`matriarch certificate authority`; "
-                    + "the old file keeps working for 4 rotations, this one included")
+                    + "the old file stays valid after this rotation and the next 3")
         }
         return RotationStory(lines, progress, away: away)
     }
@@ -74,14 +74,17 @@ struct RotationStory: Encodable {
     static func password(_ role: RotatedRole, _ progress: RotationProgress, _ status: StatusReport)
         -> RotationStory
     {
-        var lines = ["The \(role.rawValue) password is rotated; the new one is in \(progress.file ?? "")"]
+        var lines = ["The \(role.rawValue) password was rotated; the new one is in \(progress.file ?? "")"]
         lines.append("Existing sessions stay connected")
         if let outdated = progress.outdatedFile {
             lines.append("\(outdated) was not updated: that file is used only when a cluster is created")
         }
         lines += status.away.map { "\($0) is unreachable, and receives the change when it returns" }
         if role == .replication, status.away.isEmpty, status.security?.isPasswordSpreading == true {
-            lines.append("A standby has not replayed the change yet, and accepts the old password until then")
+            lines.append(
+                "A standby has not replayed the password change yet, and accepts the old password until it "
+                    + "has"
+            )
         }
         return RotationStory(lines, progress, away: status.away)
     }

@@ -103,7 +103,7 @@ final class BackupKeeper {
         securityRevision = revision
         guard policy != primaryState?.policy else { return }
         if primaryState?.attempt != nil {
-            Log.notice("the running backup is interrupted, and will be resumed")
+            Log.notice("the running backup was interrupted, and will be resumed")
         }
         for job in [backup, reading, looking, noting] { job?.cancel() }
         // A new policy may be the repair, but a new primary or agent is none.
@@ -142,7 +142,7 @@ final class BackupKeeper {
             }
             guard primaryState.waiting.count < Self.mostTickets else {
                 (progress.stage, progress.failure) = (
-                    .failed, "\(Self.mostTickets) backup requests are already waiting"
+                    .failed, "\(Self.mostTickets) backup requests are already waiting; try again later"
                 )
                 return progress
             }
@@ -294,7 +294,8 @@ final class BackupKeeper {
                 self.primaryState?.planner.forgetPause()
                 readAgain()
             case .failure(let error) where isSkipped:
-                self.primaryState?.pushFailure = "WAL is archived only to the other repository: \(error)"
+                self.primaryState?.pushFailure =
+                    "WAL is archived to only one of the two repositories: \(error)"
             case .failure(let error):
                 self.primaryState?.noteFailure = "the access rules can't be saved in the repository: \(error)"
                 self.primaryState?.noteAt = Self.seconds + Self.lookInterval

@@ -66,8 +66,8 @@ final class RepositoryHandler {
         }
         let change = Change(call: call, present: present, wanted: wanted, other: second)
         guard asked.repository.isEmpty else { return look(change, RepositoryTrial(wanted)) }
-        if change.has(.dryRun) { return change.end("The schedule would be changed") }
-        commit(change) { change.end("The schedule is changed") }
+        if change.has(.dryRun) { return change.end("The backup schedule would be changed") }
+        commit(change) { change.end("The backup schedule was changed") }
     }
 
     /// - Parameter payload: `off`, or a `RepositoryChange`.
@@ -90,7 +90,9 @@ final class RepositoryHandler {
             }
         }
         guard document.backup != nil || call.arguments[.dryRun] != nil else {
-            return call.fail(.refused, "the cluster has no first repository: give --repository too")
+            return call.fail(
+                .refused,
+                "a second repository needs a first one, and the cluster has none: give --repository too")
         }
         do {
             let wanted = try asked.appliedAsSecond(in: document)
@@ -115,7 +117,8 @@ final class RepositoryHandler {
 
     private func look(_ change: Change, _ trial: RepositoryTrial) {
         guard let primary = node.openPrimary else {
-            return change.call.fail(.tryAgain, "the cluster has no primary to test the repository")
+            return change.call.fail(
+                .tryAgain, "the repository can't be tested, because no primary accepts writes")
         }
         guard change.other?.repository.location != trial.policy.repository.location else {
             return refuse(
@@ -146,7 +149,7 @@ final class RepositoryHandler {
                 guard change.has(.yes) || change.has(.dryRun) else {
                     let reason =
                         "\(own) would be replaced, and the existing archive would receive no more WAL: "
-                        + "say --yes to agree"
+                        + "add --yes to confirm"
                     return change.call.fail(.refused, reason)
                 }
                 change.lines.append(
@@ -171,7 +174,8 @@ final class RepositoryHandler {
                 guard change.has(.dryRun) else { return keep(change, trial, at: primary) }
                 undo { undone in
                     if let refusal = undone.refusal { return self.refuse(change, refusal) }
-                    change.end("The repository works, and backups would go there")
+                    change.end(
+                        "The repository passed the test; without --dry-run, backups would be stored in it")
                 }
             }
         }
@@ -186,7 +190,7 @@ final class RepositoryHandler {
 
     private func refuse(_ change: Change, _ refusal: (code: ExitCode, reason: String)) {
         let location = change.wanted?.repository.location ?? ""
-        change.call.fail(refusal.code, "\(location) can't be used, so nothing is changed: \(refusal.reason)")
+        change.call.fail(refusal.code, "\(location) can't be used, so nothing was changed: \(refusal.reason)")
     }
 
     // MARK: changing
@@ -203,7 +207,9 @@ final class RepositoryHandler {
             guard answer.verdict != .refused else { return change.call.conclude(answer) }
             guard !end.isPast else {
                 let reason =
-                    answer.reason ?? "the change is not committed yet: see `matriarch backup configure`"
+                    answer.reason
+                    ?? "the cluster has not confirmed the change yet: check the settings with `matriarch "
+                    + "backup configure`"
                 return change.call.fail(.tryAgain, reason)
             }
             loop.after(.milliseconds(200)) {
@@ -228,12 +234,12 @@ final class RepositoryHandler {
         change.call.tell("Waiting for a WAL segment to arrive in the repository")
         trials.run(.confirm, of: trial, on: [node.openPrimary].compactMap(\.self)) { results in
             guard results.refusal != nil || results.outcomes.isEmpty else {
-                return change.end("Backups are set up: WAL arrives in \(repository.location)")
+                return change.end("Backups are set up, and WAL archiving to \(repository.location) works")
             }
             let reason = results.refusal?.reason ?? "the cluster has no primary"
             change.call.fail(
                 .tryAgain,
-                "the settings are changed, but no WAL has arrived in the repository yet: \(reason)")
+                "the backup settings were changed, but no WAL has arrived in the repository yet: \(reason)")
         }
     }
 }

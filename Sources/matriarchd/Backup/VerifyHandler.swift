@@ -121,7 +121,7 @@ final class VerifyHandler: PeerService {
             let reasons = refusals.map { "\($0.member): \($0.refusal ?? "")" }.joined(separator: "; ")
             let refusal =
                 "no member ran the restore test: "
-                + (reasons.isEmpty ? "no member is in the state started" : reasons)
+                + (reasons.isEmpty ? "no member has the state 'started' in `matriarch status`" : reasons)
             let isLasting = !reasons.isEmpty && refusals.allSatisfy(\.isLasting)
             return done(VerifyNews(member: node.me.name, refusal: refusal, isLasting: isLasting))
         }

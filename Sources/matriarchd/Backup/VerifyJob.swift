@@ -63,7 +63,8 @@ final class VerifyJob {
                 return
             }
             if answer.verdict != .accepted {
-                Log.warning("the result of a restore test is not recorded", [("reason", answer.reason ?? "")])
+                Log.warning(
+                    "the result of a restore test could not be recorded", [("reason", answer.reason ?? "")])
             }
             outcome = news
         }

@@ -127,7 +127,7 @@ final class AccessHandler: PeerService {
         }
         let untested = trials.compactMap { member, trial in trial.obstacle.map { "\(member): \($0)" } }
         guard untested.count < trials.count else {
-            let reason = "no data member tested the rules, so nothing is changed; "
+            let reason = "no data member could test the access rules, so nothing was changed; "
             return CommandAnswer(verdict: .tryAgain, reason: reason + untested.joined(separator: "; "))
         }
         var seen: Set<AccessError> = []

@@ -17,7 +17,7 @@ struct ControlCall {
     @discardableResult
     func send(_ value: some Encodable) -> Bool {
         guard let json = try? JSON.bytes(of: value) else {
-            fail(.refused, "the answer can't be encoded as JSON")
+            fail(.refused, "internal error: the answer can't be encoded as JSON")
             return false
         }
         server?.send(id, data: json)

@@ -274,7 +274,7 @@ final class ControlHandler: ControlServerDelegate {
 
     private func send(_ event: LoggedEvent, to id: ControlRequestID) {
         do { try server?.send(id, data: JSON.bytes(of: event)) } catch {
-            Log.warning("an event can't be sent to a command", [("error", "\(error)")])
+            Log.warning("an event could not be sent to a `matriarch events` client", [("error", "\(error)")])
         }
     }
 
@@ -328,8 +328,9 @@ final class ControlHandler: ControlServerDelegate {
         if let region = call.arguments[.region] {
             return call.fail(
                 .refused,
-                "--force promotes only in the primary region; if that region is lost, run: matriarch "
-                    + "quorum force --region \(region)")
+                "--force can only promote a member in the primary region. If that region is lost, "
+                    + "run: matriarch quorum force --region \(region)"
+            )
         }
         call.submit(.forceFailover(target: call.arguments[.to].map { MemberID($0) }, consent(call)))
     }

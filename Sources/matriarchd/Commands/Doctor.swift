@@ -72,7 +72,9 @@ final class Doctor {
     }
 
     private static let stuck = Finding(
-        .warning, "doctor", "the checks of this machine timed out: a disk or DNS may hang",
+        .warning, "doctor",
+        "the checks of this machine timed out: possible causes are a disk or a DNS server that does not "
+            + "respond",
         remedy: "on that node, run: dmesg | tail; ps -u postgres -Lo stat,wchan,comm | grep ^D")
 
     private static func slowFindings(_ configuration: Configuration, _ members: [Member]?) -> [Finding] {
@@ -154,8 +156,10 @@ final class Doctor {
             let port = member.postgresPort
             return Finding(
                 .warning, "ports", "Postgres on \(member.id) can't be reached from this node: \(reason)",
-                remedy: "let the members reach \(member.address) on postgres_port (\(port)), or start "
-                    + "Postgres on \(member.id)")
+                remedy:
+                    "check that the firewall lets the members reach \(member.address) on postgres_port "
+                    + "(\(port)), or start Postgres on \(member.id)"
+            )
         }
     }
 
@@ -174,7 +178,8 @@ final class Doctor {
                     let theirs = Doctor.findings(in: $0)
                     let untimed = $0.all.map(\.member).filter { clocks[$0] == nil }.map {
                         Finding(
-                            .note, "clock", "its clock was not compared: no answer came in time",
+                            .note, "clock",
+                            "this member's clock could not be checked: its agent did not answer in time",
                             node: $0.name)
                     }
                     done(zones + drift + untimed + mine + theirs)
@@ -192,8 +197,7 @@ final class Doctor {
             + missing.map { name, reason in
                 Finding(
                     .warning, "doctor",
-                    "its agent \(reason): only the other members' findings about this "
-                        + "member are shown",
+                    "its agent \(reason): this member's own checks are missing from this report",
                     remedy: "on \(name), run: matriarch doctor", node: name)
             }
     }
@@ -210,11 +214,12 @@ final class Doctor {
             let way = offset > 0 ? "ahead of" : "behind"
             let held =
                 ClockAgreement.agree(offset / 1000, 0)
-                ? "" : "; a primary whose clock is wrong takes no backup"
+                ? "" : ". A primary whose clock is wrong takes no backup"
             return Finding(
                 .warning, "clock",
-                "its clock is \(abs(offset)) ms \(way) the clock of \(name): this does not affect the "
-                    + "primary's lease, but timestamps in logs and events are out of order" + held,
+                "its clock is \(abs(offset)) ms \(way) the clock of \(name): timestamps in logs and events "
+                    + "are out of order, but the primary's lease does not depend on the clocks agreeing"
+                    + held,
                 remedy: "synchronize the clocks: run `apt install chrony` on each member",
                 node: answer.member.name)
         }

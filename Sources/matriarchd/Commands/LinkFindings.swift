@@ -24,7 +24,8 @@ struct LinkFindings {
             + "certificates: anybody on the network can read or change the WAL"
         let remedy =
             document.security?.wantsTLS == true
-            ? "TLS is enabled once every data member is reachable and runs this release: see matriarch status"
+            ? "TLS will be enabled automatically once every data member is reachable and runs this version "
+                + "of Matriarch: see matriarch status"
             : "matriarch config set tls=on"
         return [.advice("tls", problem, remedy: remedy)]
     }
@@ -87,7 +88,8 @@ struct LinkFindings {
     }
 
     private func remedy(_ failure: PeerFailure?, at address: Endpoint) -> String {
-        let open = "let the members reach \(address.host) on peer_port (\(address.port))"
+        let open =
+            "check that the firewall lets the members reach \(address.host) on peer_port (\(address.port))"
         switch failure {
         case nil: return open
         case .noAnswer: return "start matriarchd on \(address.host), and " + open
@@ -108,7 +110,8 @@ struct LinkFindings {
             "stop matriarchd on the refused node, or give that node a certificate with a new key and "
                 + "let it join again"
         case .otherCluster, .ownName, .otherName, .otherVersions, .malformed, .tooManyLinks, .refusedByPeer:
-            "fix the cause on one of the two nodes and restart matriarchd, or correct the setting peers"
+            "fix the reported cause on one of the two nodes and restart matriarchd on that node, or "
+                + "correct the `peers` setting"
         }
     }
 }

@@ -26,8 +26,9 @@ struct OldLibraries {
         let replace = "on that node, run: systemctl kill --kill-whom=main -s SIGUSR2 matriarchd"
         let remedies = [
             "matriarch-proxy": replace,
-            "matriarch-tls": "this process still serves TLS sessions from an earlier proxy: have their "
-                + "clients reconnect",
+            "matriarch-tls":
+                "this process still serves TLS sessions that were opened before the proxy was replaced: "
+                + "make those clients reconnect",
         ]
         let all = try Files.list("/proc").compactMap { Int32($0).flatMap(ProcessTable.entry) }
         return finding(of: "matriarchd", [getpid()], remedy: replace)
@@ -50,12 +51,16 @@ struct OldLibraries {
         let deadline = Deadline.after(Self.budget)
         for (index, process) in processes.enumerated() {
             if deadline.isPast {
-                let text = "only \(index) of \(processes.count) processes of \(name) were checked in time"
+                let text =
+                    "the check for replaced libraries timed out after \(index) of \(processes.count) "
+                    + "processes of \(name)"
                 return [Finding(.note, "libraries", text)]
             }
             let old = ProcessTable.replacedLibraries(process).joined(separator: ", ")
             if old.isEmpty { continue }
-            let text = "\(name) (process \(process)) still uses libraries that were replaced: \(old)"
+            let text =
+                "\(name) (process \(process)) still uses old versions of libraries that were replaced on "
+                + "disk: \(old)"
             return [Finding(.warning, "libraries", text, remedy: remedy)]
         }
         return []

@@ -13,8 +13,8 @@ enum ProxyFindings {
         return [
             .advice(
                 "access",
-                "the traffic of a local client without TLS crosses the network in clear text, even if "
-                    + "it uses localhost or the Unix socket: the proxy adds no encryption",
+                "the proxy adds no encryption when it forwards a client to another node. Without TLS, even "
+                    + "a client on localhost or the Unix socket sends clear text over the network",
                 remedy: "with tls=on, connect over TCP with sslmode=require or stricter, and write hostssl "
                     + "in the access rules")
         ]
@@ -28,8 +28,9 @@ enum ProxyFindings {
             return [
                 Finding(
                     .alarm, "access",
-                    "the proxy is turned off, and the access rules need it: while this member is the "
-                        + "primary or serves reads, the proxies on the other nodes refuse client connections",
+                    "the proxy is turned off on this member, but the access rules need it to see client "
+                        + "addresses. While this member is the primary or serves reads, the proxies on the "
+                        + "other nodes refuse client connections",
                     remedy: "set proxy_port on that node, and restart the agent")
             ]
         }

@@ -37,7 +37,7 @@ final class RotationHandler {
         guard let secrets else { return call.submit(.secure(.keys(key: key, secret: nil))) }
         // Until that is decided, nobody knows which secret this rotation would replace.
         if let other = secrets.uncommitted, other != new.hexadecimal {
-            return call.fail(.tryAgain, "another rotation is being committed")
+            return call.fail(.tryAgain, "another rotation is still in progress")
         }
         let former = secrets.secret
         let rotated = RotatedSecret(

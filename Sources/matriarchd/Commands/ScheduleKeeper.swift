@@ -89,15 +89,16 @@ final class ScheduleKeeper {
             // A later leader may have dropped this change, and then has the command in its schedule.
             if node.document?.scheduled.contains(command) == true { return stage = .idle }
             return end(
-                command, .warning, "is not run by \(node.me): the Raft leader changed at the scheduled time")
+                command, .warning, "was not run by \(node.me): the Raft leader changed at the scheduled time")
         }
         guard let now = clock.now else { return }
         let late = now - command.at
         if late > Self.mostLateness {
             return end(
-                command, .warning, "is dropped: it is more than \(Self.mostLateness / 60) minutes late")
+                command, .warning,
+                "was cancelled: the scheduled time passed more than \(Self.mostLateness / 60) minutes ago")
         }
-        if status.paused { return end(command, .warning, "is dropped: the cluster is paused") }
+        if status.paused { return end(command, .warning, "was cancelled: the cluster is paused") }
         switch command.kind {
         case .switchover: switchOver(command)
         case .restart: restart(command)
@@ -111,10 +112,10 @@ final class ScheduleKeeper {
 
     private func switchOver(_ command: ScheduledCommand) {
         guard let primary = node.document?.primaryMember, primary == node.me else {
-            return end(command, .warning, "is dropped: \(node.me) is not the primary any more")
+            return end(command, .warning, "was cancelled: \(node.me) is not the primary any more")
         }
         if primary == command.member {
-            return end(command, .notice, "is not needed: \(node.me) is the primary")
+            return end(command, .notice, "was not needed: \(node.me) is the primary already")
         }
         stage = .waiting
         let order = Command.switchover(

@@ -16,7 +16,7 @@ struct ScheduleRequest {
 
     func addSwitchover() {
         if let flag = [Flag.abort, .force, .dryRun].first(where: { arguments[$0] != nil }) {
-            return call.fail(.usage, "--at and --\(flag) exclude each other")
+            return call.fail(.usage, "--at and --\(flag) can't be used together")
         }
         let target = arguments[.to].map { MemberID($0) }
         if let document = node.document, let member = target.flatMap(document.member),
@@ -45,7 +45,10 @@ struct ScheduleRequest {
             answer.content = [.plain("a \(command.text) is scheduled for \(command.date)")]
             if isPaused {
                 answer.content.append(
-                    .warning("the scheduled command is dropped if the cluster is still paused at that time"))
+                    .warning(
+                        "the cluster is paused: if it is still paused at the scheduled time, the command "
+                            + "will be cancelled"
+                    ))
             }
             call.conclude(answer)
         }
@@ -56,7 +59,9 @@ struct ScheduleRequest {
         guard node.status().switchoverTo == nil, scheduled.contains(where: { $0.kind == .switchover }) else {
             return call.submit(.callOff)
         }
-        if arguments[.dryRun] != nil { return call.fail(.usage, "--abort and --dry-run exclude each other") }
+        if arguments[.dryRun] != nil {
+            return call.fail(.usage, "--abort and --dry-run can't be used together")
+        }
         call.submit(.schedule(change: .abort(kind: .switchover, member: nil)))
     }
 

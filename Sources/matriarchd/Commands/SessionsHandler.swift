@@ -55,7 +55,8 @@ final class SessionsHandler: PeerService {
     ) {
         pages(of: .backends, from: primary) { page in
             if let failure = page.failure {
-                return call.fail(.tryAgain, "the sessions of the primary \(primary) are unknown: \(failure)")
+                return call.fail(
+                    .tryAgain, "the sessions on the primary \(primary) can't be listed: \(failure)")
             }
             var page = page
             page.isSecondLook = isSecondLook
@@ -84,7 +85,10 @@ final class SessionsHandler: PeerService {
         _ each: @escaping (SessionPage) -> Void
     ) {
         peers.ask(member, PeerRequests.sessions, "\(subject.rawValue) \(place)", within: Self.pageTime) {
-            each($0 ?? SessionPage(node: member.name, failure: "its agent does not answer, or is too old"))
+            each(
+                $0
+                    ?? SessionPage(
+                        node: member.name, failure: "its agent does not answer, or its version is too old"))
             if let next = $0?.next { self.pages(of: subject, from: member, after: next, each) }
         }
     }
@@ -113,7 +117,7 @@ final class SessionsHandler: PeerService {
         let (name, configuration) = (node.me.name, node.configuration)
         guard configuration.peerProxyPort != 0 else { return done(SessionPage(node: name)) }
         let deadline = Deadline.after(Self.proxyTime)
-        let silence = SessionPage(node: name, failure: "its proxy does not answer, or is too old")
+        let silence = SessionPage(node: name, failure: "its proxy does not answer, or its version is too old")
         guard let call = ProxyCall(in: configuration.runtimeDirectory, on: loop, until: deadline) else {
             return done(silence)
         }

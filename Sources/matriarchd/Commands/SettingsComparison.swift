@@ -69,7 +69,8 @@ struct SettingsComparison {
         return silent.map {
             Finding(
                 .note, "settings",
-                "its parameters were not compared with those of the other members: it did not answer",
+                "this member did not answer, so its Postgres parameters were not compared with those of "
+                    + "the other members",
                 node: $0)
         }
     }

@@ -199,8 +199,8 @@ final class SettingsHandler: PeerService {
             mode == .quorum || mode == .quorumStrict
         else { return nil }
         return "synchronous_commit = \(level) would have no effect: with synchronous_mode = "
-            + "\(SynchronousMode(mode).rawValue) matriarchd keeps it on, so that a failover loses no commit. "
-            + "Set it for a session or a role, or set synchronous_mode=off"
+            + "\(SynchronousMode(mode).rawValue) matriarchd forces it to on, so that a failover loses no "
+            + "commit. Set synchronous_commit for a session or a role, or set synchronous_mode=off"
     }
 
     /// The warning when an accepted change leaves a `synchronous_commit` that is or will be overruled.
@@ -224,7 +224,7 @@ final class SettingsHandler: PeerService {
         // An untested value could break the configuration files of all members. A reset is the way back,
         // so it needs no test.
         if trials.isEmpty, !change.set.isEmpty || SettingsProposal(change).isQuorum {
-            let reason = "no data member tested the settings in time, so nothing is changed"
+            let reason = "no data member tested the settings in time, so nothing was changed"
             return CommandAnswer(verdict: .tryAgain, reason: reason)
         }
         if let (member, trial) = trials.first(where: { $0.trial.refusal != nil }) {
@@ -234,7 +234,7 @@ final class SettingsHandler: PeerService {
         if !change.set.isEmpty, trials.allSatisfy({ $0.trial.obstacle != nil }),
             let (member, trial) = trials.first
         {
-            let reason = "no data member could test the settings, so nothing is changed; \(member): "
+            let reason = "no data member could test the settings, so nothing was changed; \(member): "
             return CommandAnswer(verdict: .tryAgain, reason: reason + (trial.obstacle ?? ""))
         }
         let slip = trials.lazy.flatMap(\.trial.unknown).first(where: { !given.contains($0) })
@@ -260,7 +260,7 @@ final class SettingsHandler: PeerService {
     ) -> [AnswerLine] {
         let waiting = Set(trials.flatMap(\.trial.needRestart)).sorted().joined(separator: ", ")
         let restart =
-            "\(waiting): a new value comes into force with a restart (`matriarch restart --rolling`)"
+            "\(waiting): the new value takes effect only after a restart (`matriarch restart --rolling`)"
         var warnings = trials.filter { !$0.trial.overruled.isEmpty }.map { member, trial in
             let names = trial.overruled.joined(separator: ", ")
             let resets = trial.overruled.map { "alter system reset \($0); " }.joined()
@@ -269,11 +269,13 @@ final class SettingsHandler: PeerService {
                 + "\(resets)select pg_reload_conf()"
         }
         warnings += trials.compactMap { member, trial in
-            trial.obstacle.map { "not tested on \(member): \($0)" }
+            trial.obstacle.map { "the new settings were not tested on \(member): \($0)" }
         }
         if !silent.isEmpty {
             warnings.append(
-                "not tested on \(silent.joined(separator: ", ")): no readable answer came in time")
+                "the new settings were not tested on \(silent.joined(separator: ", ")): the agent did not "
+                    + "answer in time, or its answer can't be read"
+            )
         }
         return (waiting.isEmpty ? [] : [.plain(restart)]) + warnings.map(AnswerLine.warning)
     }

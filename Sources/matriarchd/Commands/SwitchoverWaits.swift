@@ -110,7 +110,7 @@ final class SwitchoverWaits {
     }
 
     private func giveUp(_ wish: Wish, _ reason: String) {
-        tell("a command was not carried out: \(reason)")
+        tell("a requested switchover was not carried out: \(reason)")
         wish.done(CommandAnswer(verdict: .tryAgain, reason: reason))
     }
 

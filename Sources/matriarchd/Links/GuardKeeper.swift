@@ -120,7 +120,9 @@ final class GuardKeeper {
         guard case .success(.done(let state)) = result, state.postmaster == nil else {
             if opened.guardProcess.map(sidecar.hasOtherSettings) == true {
                 Log.warning(
-                    "the guard keeps its earlier settings, such as the watchdog's, until the node restarts")
+                    "changed settings of the guard (the process that supervises Postgres), such as the "
+                        + "watchdog settings, take effect only when the node restarts"
+                )
             }
             return takeWelcome(result)
         }
@@ -149,7 +151,10 @@ final class GuardKeeper {
         let isOld = ProcessTable.program(process)?.isReplaced == true
         guard isOld || sidecar.hasOtherSettings(process) else { return false }
         isRenewed = true
-        Log.notice("the guard restarts: its \(isOld ? "program" : "settings") changed")
+        Log.notice(
+            "restarting the guard (the process that supervises Postgres), because its "
+                + "\(isOld ? "program" : "settings") changed"
+        )
         opened.close()
         link = nil
         Glibc.kill(process, SIGTERM)
@@ -164,7 +169,7 @@ final class GuardKeeper {
         do {
             _ = try program.launch()
             Log.info("started the guard")
-        } catch { Log.error("the guard can't be started: \(error)") }
+        } catch { Log.error("the guard (the process that supervises Postgres) can't be started: \(error)") }
     }
 
     private func ask(_ request: GuardRequest) {
@@ -177,7 +182,10 @@ final class GuardKeeper {
         case .success(.done(let state)): report(state)
         case .success(.pending(let state, let survivors)):
             if known?.ending == .kill {
-                Log.error("Postgres can't be killed yet, processes are blocked in the kernel: \(survivors)")
+                Log.error(
+                    "Postgres can't be killed yet, because these processes are blocked in the kernel: "
+                        + "\(survivors)"
+                )
             }
             report(state)
         case .success(.refused(let state, let reason, let explanation)):
@@ -194,7 +202,10 @@ final class GuardKeeper {
 
     /// Exits, because a newer agent has taken over this node.
     private func superseded() {
-        Log.error("a newer matriarchd has taken over this node's guard")
+        Log.error(
+            "exiting, because a newer matriarchd has taken over this node's guard (the process that "
+                + "supervises Postgres)"
+        )
         Log.flush()
         _exit(1)
     }
@@ -240,7 +251,8 @@ final class GuardKeeper {
     /// agent kills it and proves it dead before it connects to another guard.
     private func lost(_ failure: GuardFailure) {
         guard !isLeaving else { return }
-        Log.error("\(failure): the agent terminates Postgres without the guard")
+        Log.error(
+            "\(failure): the agent is terminating Postgres itself, because the guard process can't do so")
         let mute = failure == .silent ? guardEntry : nil
         link = nil
         known = nil
@@ -286,7 +298,9 @@ final class GuardKeeper {
         do {
             if case .orphans = remains, try hasLivingPostmaster(directory) {
                 Log.warning(
-                    "a Postgres that this guard did not start runs in the data directory", [("in", directory)]
+                    "Postgres is running in the data directory, but was not started by the current "
+                        + "matriarch-guard process",
+                    [("in", directory)]
                 )
                 return nil
             }

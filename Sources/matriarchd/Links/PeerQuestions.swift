@@ -60,7 +60,10 @@ final class PeerQuestions {
             guard let question = request.question(payload) else { return }
             server(question) { answer in
                 do { reply(try JSON.text(of: answer)) } catch {
-                    Log.error("the answer to the question '\(request.name)' can't be encoded: \(error)")
+                    Log.error(
+                        "internal error: the answer to the peer request '\(request.name)' can't be "
+                            + "encoded: \(error)"
+                    )
                 }
             }
         }
@@ -115,7 +118,7 @@ final class PeerQuestions {
                 for member in remote { settle(member) { answers.silent.append(member.name) } }
             }
             do { send(id, try request.text(of: question), to: remote) } catch {
-                Log.error("the question '\(request.name)' can't be encoded: \(error)")
+                Log.error("internal error: the peer request '\(request.name)' can't be encoded: \(error)")
             }
         }
         guard members.contains(me) else { return }

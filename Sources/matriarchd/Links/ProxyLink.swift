@@ -71,7 +71,7 @@ final class ProxyLink {
             case .lost(let reason): self?.lost(reason)
             // Right after a switchover the former primary's last news of another is of an older epoch.
             case .ignored(let reason): Log.info("the proxy ignored a routing update: \(reason)")
-            case .refused(let reason): Log.error("the proxy refuses this agent: \(reason)")
+            case .refused(let reason): Log.error("the proxy refused this agent's connection: \(reason)")
             }
         }
     }
@@ -90,7 +90,7 @@ final class ProxyLink {
         }
         isRenewed = true
         // The proxy was started with older settings. systemd or this agent restarts it with the new ones.
-        Log.notice("the proxy restarts: its settings have changed")
+        Log.notice("restarting the proxy, because its settings have changed")
         kill(process, SIGTERM)
     }
 
@@ -268,7 +268,7 @@ final class ProxyLink {
             silence = nil
             guard !isLeaving, let process = client?.proxyProcess else { return }
             guard seconds <= 1 else { return awaitAnswer(seconds: seconds - 1) }
-            Log.warning("the proxy has not answered for \(ProxyLink.hangSeconds) s, and is killed")
+            Log.warning("the proxy has not answered for \(ProxyLink.hangSeconds) s, and is being killed")
             kill(process, SIGKILL)
         }
     }

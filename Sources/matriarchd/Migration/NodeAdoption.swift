@@ -141,8 +141,9 @@ struct NodeAdoption {
         guard identifier == origin.systemIdentifier else { return try configuration.checkNeverRan() }
         guard state.isTorn else { return }
         throw StartError(
-            "the state in \(state.path) says that the member was copied during a clone or a rewind: adopt "
-                + "another copy")
+            "this copy was taken while the member was being cloned or rewound (according to "
+                + "\(state.path)): adopt another copy"
+        )
     }
 
     private func checkPeers(_ origin: CopyOrigin, _ document: ClusterDocument?) throws(StartError) {
@@ -150,9 +151,10 @@ struct NodeAdoption {
         let known = configuration.peers.map(\.host).filter(members.contains)
         guard !known.isEmpty else { return }
         throw StartError(
-            "peers names members of the cluster that this copy came from "
-                + "(\(known.joined(separator: ", "))), so this node would try to join that cluster: remove "
-                + "peers here, and list this node in peers on the nodes that join the new cluster")
+            "the `peers` setting lists members of the cluster that this copy came from "
+                + "(\(known.joined(separator: ", "))), so this node would try to join that cluster. Remove "
+                + "`peers` on this node. On the nodes that join the new cluster, list this node in `peers`"
+        )
     }
 
     private func checkSecret(_ origin: CopyOrigin, _ state: CopiedState?) throws {
@@ -178,8 +180,8 @@ struct NodeAdoption {
         let aside = try state.setAside(
             as: "origin-\(origin.systemIdentifier)", sparing: named.compactMap { $0 })
         return [
-            "the copied state of the original cluster, with its keys and passwords, is set aside in "
-                + "\(aside): delete that directory"
+            "the copied state of the original cluster, with its keys and passwords, was moved to \(aside): "
+                + "delete that directory"
         ]
     }
 
@@ -194,12 +196,12 @@ struct NodeAdoption {
         }
         if configuration.clusterSecretFile == nil, !Files.exists(path) {
             _ = try ClusterSecret.create(path)
-            return ["the new cluster has a new secret, which the nodes that join need: \(path)"]
+            return ["the new cluster has a new secret: copy \(path) to every node that joins"]
         }
         guard origin.isRecoveredByHand || !origin.knowsSecret else { return [] }
         return [
-            "if the original cluster still runs, \(path) must not hold that cluster's secret, and "
-                + "peers must not list its members"
+            "if the original cluster still runs, \(path) must not hold that cluster's secret, and the "
+                + "`peers` setting must not list its members"
         ]
     }
 

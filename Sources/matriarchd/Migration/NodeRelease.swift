@@ -62,7 +62,10 @@ struct NodeRelease {
             return ["\(name) is released; it has no data", "On this machine, run:", disable]
         }
         guard let member = member(of: document) else {
-            throw StartError("data_directory = '\(instance.dataDirectory)' is empty: put the data back")
+            throw StartError(
+                "data_directory = '\(instance.dataDirectory)' is empty: move this node's data back into "
+                    + "that directory"
+            )
         }
         let notes = try ReleasedData(member).run(keepingIn: kept)
         let words = [

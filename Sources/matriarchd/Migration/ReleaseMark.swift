@@ -21,7 +21,8 @@ struct ReleaseMark: Codable {
         guard Files.exists(path) else { return nil }
         let bytes = try Files.readAll(path, limit: 2 * TwoSlotFile.payloadLimit)
         do { return try JSONDecoder().decode(ReleaseMark.self, from: Data(bytes)) } catch {
-            throw StartError("\(path) says that this node is released, but is damaged: \(error)")
+            throw StartError(
+                "\(path), the file that marks this node as released from Matriarch, is damaged: \(error)")
         }
     }
 

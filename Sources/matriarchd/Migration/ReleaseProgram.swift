@@ -93,7 +93,10 @@ struct ReleaseProgram {
         }
         let state = try JSONDecoder().decode(DurableState.self, from: Data(bytes))
         guard state.member.name == configuration.nodeName else {
-            throw StartError("the state in \(directory) belongs to node_name = '\(state.member)'")
+            throw StartError(
+                "the state in \(directory) belongs to node_name = '\(state.member)', but this node is "
+                    + "'\(configuration.nodeName)'"
+            )
         }
         return state
     }

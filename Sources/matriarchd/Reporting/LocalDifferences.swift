@@ -95,8 +95,8 @@ struct LocalDifferences {
         }
         let advice = [
             "primary_region":
-                ". Set the cluster's value on this node, or move the primary to \(wanted) with "
-                + "`matriarch region move \(wanted)`",
+                ". Change this node's setting to the cluster's value, or move the primary to \(wanted) "
+                + "with `matriarch region move \(wanted)`",
             "region": " for as long as this node is primary: switch over first (`matriarch switchover`)",
         ]
         return advice[key] ?? ""

@@ -310,9 +310,12 @@ final class Agent {
     /// waits as after a boot.
     private func store(_ promise: Promise) {
         do { try directory.store(promise) } catch {
-            Log.error("the lease promise can't be written to \(directory.runtime): \(error)")
+            Log.error(
+                "the agent is exiting, because it can't save its record of the primary's lease in "
+                    + "\(directory.runtime): \(error)"
+            )
             Log.flush()
-            fatalError("the lease promise can't be written")
+            fatalError("the record of the primary's lease can't be saved")
         }
     }
 
@@ -325,7 +328,10 @@ final class Agent {
 
     /// Sets the state aside for an operator, and replaces this process by one with a fresh state.
     private func startOver(_ data: DataState, _ origin: Belonging) {
-        Log.warning("starting over as a new instance; the old state is kept as state.*.damaged")
+        Log.warning(
+            "the agent is starting over with an empty cluster state; the old state files are kept as "
+                + "state.*.damaged"
+        )
         do {
             try states.startOver(with: StateDirectory.fresh(local.node.settings.member.id, data, origin))
         } catch {

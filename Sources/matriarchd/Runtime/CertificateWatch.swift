@@ -63,7 +63,7 @@ final class CertificateWatch {
             try onRenewal?(renewed)
             proof = renewed
             told = 0
-            onEvent?(.notice, "new certificates are used from now on")
+            onEvent?(.notice, "the new certificates were loaded, and are used from now on")
             warn()
         } catch {
             let text = "the new certificate can't be used, so the current one stays in use: \(error)"
@@ -76,7 +76,7 @@ final class CertificateWatch {
     static func consequence(at instance: PostgresInstance) -> String {
         let postgres =
             instance.replicationTLS?.isRequired == true
-            ? "Postgres refuses new replication connections at once, " : ""
+            ? "Postgres refuses new replication connections at once, but " : ""
         return postgres + "the other agents accept the certificate for seven days after its expiry"
     }
 

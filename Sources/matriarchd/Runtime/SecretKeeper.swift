@@ -68,7 +68,7 @@ final class SecretKeeper {
         followed = source
         if let rotated = source.committed, let next = rotated.successor(of: secret) {
             if next != secret {
-                Log.notice("the cluster secret is rotated", [("fingerprint", next.fingerprint)])
+                Log.notice("the cluster secret was rotated", [("fingerprint", next.fingerprint)])
             }
             (secret, wanted) = (next, rotated)
             store()

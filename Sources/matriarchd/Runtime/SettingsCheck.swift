@@ -45,7 +45,9 @@ final class SettingsCheck {
         } then: { [self] result in
             var unproven: String?
             do { found = try result.get() } catch {
-                unproven = "the check whether the agent would start again could not be run: \(error)"
+                unproven =
+                    "could not check whether the agent would start again with the current configuration: "
+                    + "\(error)"
             }
             isRunning = false
             if faults != node.settings.faults || unproven != node.settings.unproven {
@@ -114,7 +116,8 @@ final class SettingsCheck {
                 return nil
             }
             return Finding(
-                .warning, "settings", "the new value of \(change.key) (\(change.origin)) is not in force",
+                .warning, "settings",
+                "the new value of \(change.key) (\(change.origin)) has not taken effect yet",
                 remedy: change.remedy)
         }
     }

@@ -41,8 +41,8 @@ final class SessionOrders: PeerService {
             done(
                 lines
                     + silent.map {
-                        "the sessions through \($0) will be disconnected: that member does not answer, or "
-                            + "its release is too old"
+                        "the sessions through the proxy on \($0) will be disconnected: that member does "
+                            + "not answer, or its Matriarch version is too old"
                     })
         }
     }

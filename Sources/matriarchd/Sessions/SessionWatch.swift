@@ -67,6 +67,6 @@ final class SessionWatch {
         let reasons = lost == 0 ? "" : ", and \(lost) ended (\(SessionObstacle.listed(ended)))"
         tell(
             .sessionsMoved, lost == 0 ? .notice : .warning,
-            "of the sessions through \(node.me), \(moved) moved to the new primary\(reasons)")
+            "of the sessions through the proxy on \(node.me), \(moved) moved to the new primary\(reasons)")
     }
 }

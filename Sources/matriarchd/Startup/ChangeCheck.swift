@@ -47,7 +47,11 @@ struct ChangeCheck {
     /// A node behind NAT has never had its address, so only the loss of one is a mistake.
     private var addressProblem: String? {
         let answer = Resolver.addresses(of: next.nodeAddress, port: 0)
-        if let failure = answer.failure { return "\(failure): `getent hosts` must show its address" }
+        if let failure = answer.failure {
+            return
+                "\(failure): fix the host name or DNS, so that `getent hosts \(next.nodeAddress)` shows an "
+                + "address"
+        }
         guard Self.isOwn(running.nodeAddress), !Self.isOwn(next.nodeAddress) else { return nil }
         return "this machine does not have that address: add the address first, or restart the node "
             + "once the machine has it"
@@ -69,13 +73,14 @@ struct ChangeCheck {
     }
 
     private func problem(with change: SettingChange, in document: ClusterDocument) -> String? {
-        let move = "stop the node, move \(change.old) there, and start it"
+        let move = "stop the node, move \(change.old) to the new path, and start the node"
         switch change.key {
         case "cluster_name" where change.new != document.clusterName:
-            return "a cluster keeps its name: set '\(document.clusterName)'"
+            return "a cluster can't be renamed: set cluster_name back to '\(document.clusterName)'"
         case "node_kind" where change.new != document.member(MemberID(running.nodeName))?.kindName:
-            return "a member keeps its kind: to change it, run `matriarch member remove` and let the "
-                + "node join again"
+            return
+                "node_kind can't be changed while the node is a member: run `matriarch member remove` and "
+                + "let the node join again"
         case "state_directory" where !Files.isSame(change.old, change.new):
             return "the member's state is not in that directory: " + move
         case "data_directory" where running.nodeKind == .data && !Files.isSame(change.old, change.new):
@@ -124,7 +129,10 @@ extension Configuration {
 
     func leaveRecord() {
         do { try Files.replaceDurably(recordPath, Array(record.utf8), mode: 0o644) } catch {
-            Log.warning("--check-config can't compare with this agent's settings", [("error", "\(error)")])
+            Log.warning(
+                "the agent could not record its running settings, so `matriarchd --check-config` can't "
+                    + "compare new settings with them",
+                [("error", "\(error)")])
         }
     }
 }

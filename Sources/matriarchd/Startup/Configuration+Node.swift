@@ -25,7 +25,8 @@ extension Configuration {
         // Data that moves in runs with the settings that it had.
         if !isSet("tuning"), postgresInstance.hasAdoptedUntunedData { settings.initial.tuning = false }
         do { settings.adoptedAccess = try postgresInstance.adoptedAccess() } catch {
-            throw StartError("the access rules of the adopted data can't be used: \(error)")
+            throw StartError(
+                "the access rules (pg_hba.conf) of the adopted data directory can't be used: \(error)")
         }
         settings.source = try sourceLogin()
         settings.namesOperatorPassword =
@@ -98,7 +99,8 @@ extension Configuration {
         guard let file, Files.exists(file) else { return SecureRandom.password() }
         let bytes: [UInt8]
         do { bytes = try Files.readAll(file, limit: 4096) } catch {
-            throw StartError("\(key) = '\(file)': \(error): this user must be able to read it")
+            throw StartError(
+                "\(key) = '\(file)': \(error): the user that runs matriarchd must be able to read this file")
         }
         guard let text = String(validating: bytes, as: UTF8.self) else {
             throw StartError("\(key) = '\(file)': the file is not UTF-8: save the file as UTF-8")

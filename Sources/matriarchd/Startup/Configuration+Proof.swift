@@ -56,7 +56,8 @@ extension PeerCertificate {
     fileprivate func check(for instance: PostgresInstance) throws(StartError) {
         guard instance.replicationTLS != nil, !isNamedByCommonName else { return }
         throw StartError(
-            "tls_certificate_file: for replication_certificates its common name (CN) must be the node_name; "
-                + "Postgres checks no other name in the certificate")
+            "tls_certificate_file: the certificate's common name (CN) must be the node_name when "
+                + "replication_certificates is used, because Postgres checks no other name in the certificate"
+        )
     }
 }

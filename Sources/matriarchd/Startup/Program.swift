@@ -78,7 +78,8 @@ enum Program {
             // So `matriarch adopt --json` asks for JSON.
             if asked.flags.contains(where: { $0.key == "log_format" && $0.value == "json" }) {
                 do { StandardOutput.write(try JSON.text(of: report) + "\n") } catch {
-                    StandardOutput.complain("matriarchd: the answer can't be encoded as JSON: \(error)\n")
+                    StandardOutput.complain(
+                        "matriarchd: internal error: the answer can't be encoded as JSON: \(error)\n")
                 }
             } else if isCheck || report.obstacles.isEmpty {
                 StandardOutput.write(report.text)

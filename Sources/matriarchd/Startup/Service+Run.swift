@@ -140,7 +140,8 @@ extension Service {
             case .unable(let reason):
                 for line in reason.split(separator: "\n") { Log.error("SIGUSR2: \(line)") }
                 Log.error(
-                    "SIGUSR2: the binary on disk would not start; the running agent continues",
+                    "SIGUSR2: the agent was not replaced, because the installed matriarchd binary would "
+                        + "not start; the running agent continues",
                     [StartOutcome.refused.field])
             }
         }
@@ -155,12 +156,14 @@ extension Service {
             // The next agent would not know that it is to stop.
             if !isStopping {
                 if withHandover { leaveHandover(agent.publisher.published.value) }
-                Log.notice("replacing this agent by the binary on disk")
+                Log.notice("replacing this agent process with the installed matriarchd binary")
                 Service.replaceProcess()
                 // Taking it back closes the listeners on a later exec, which may be of an older release.
                 _ = Handover.take(from: configuration.runtimeDirectory)
             }
-            Log.error("SIGUSR2: the running agent continues", [StartOutcome.refused.field])
+            Log.error(
+                "SIGUSR2: the agent could not be replaced; the running agent continues",
+                [StartOutcome.refused.field])
             isReplacing = false
             answerChecks()
         }
@@ -171,7 +174,10 @@ extension Service {
             listeners: web?.listeners ?? [], lagBytes: report.lagBytes,
             receivedLagBytes: report.receivedLagBytes)
         do { try handover.leave(in: configuration.runtimeDirectory) } catch {
-            Log.warning("SIGUSR2: the HTTP port is closed until the next agent runs: \(error)")
+            Log.warning(
+                "SIGUSR2: the HTTP port could not be handed over, and stays closed until the new agent has "
+                    + "started: \(error)"
+            )
         }
     }
 
@@ -191,7 +197,7 @@ extension Service {
     static func replaceProcess() {
         Log.flush()
         let error = ChildProcess.become(NextStart.binary, CommandLine.arguments)
-        Log.error("the binary on disk can't be run: \(error)")
+        Log.error("the installed matriarchd binary can't be run: \(error)")
     }
 
     /// systemd restarts an agent whose control thread no longer turns, and ends one that stops for too long.

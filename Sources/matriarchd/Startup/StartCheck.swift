@@ -28,7 +28,7 @@ extension Configuration {
         guard bootstrapExpect == 1 else {
             throw StartError(
                 "a cluster with existing data is bootstrapped by one node, and the others join it: "
-                    + "set bootstrap_expect = 1 here, and leave it out on the others")
+                    + "set bootstrap_expect = 1 on this node, and leave it unset on the others")
         }
         guard nodeKind == .data else {
             throw StartError("node_kind is \(nodeKind): this kind of node holds no data")
@@ -38,8 +38,9 @@ extension Configuration {
     func checkNeverRan() throws(StartError) {
         if let state = stateSlots.first {
             throw StartError(
-                "\(state) exists: matriarchd has run here. If this node is in no cluster, move state.a and "
-                    + "state.b away")
+                "\(state) exists, so matriarchd has run here before. If this node is in no cluster, move "
+                    + "state.a and state.b out of that directory"
+            )
         }
     }
 
@@ -53,8 +54,8 @@ extension Configuration {
         let document = state?.hard.committed?.document
         guard let refusal = refusal(ofLease: document?.lease ?? leaseDuration) else { return }
         let remedy =
-            ". Remove the setting watchdog_device until `matriarch config set` has changed the "
-            + "cluster's lease"
+            ". Remove the setting watchdog_device, change the cluster's lease_duration with `matriarch "
+            + "config set`, and then set watchdog_device again"
         throw StartError(refusal + (document == nil ? "" : remedy))
     }
 
@@ -115,7 +116,10 @@ extension Configuration {
                 ?? StartError("\(name) can't be read by matriarchd \(Release.version): \(error)")
         }
         guard state.member.name == nodeName else {
-            throw StartError("\(name) belongs to node_name = '\(state.member.name)': a member keeps its name")
+            throw StartError(
+                "\(name) belongs to node_name = '\(state.member.name)': a member can't be renamed, so set "
+                    + "node_name back to that value"
+            )
         }
         return state
     }

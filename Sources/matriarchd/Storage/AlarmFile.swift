@@ -53,6 +53,6 @@ final class AlarmFile {
             return (writtenRevision, nextWrite) = (revision, .zero)
         }
         nextWrite = .after(Self.retryInterval)
-        warning.log("the open alarms were not written to disk", [("error", "\(error)")])
+        warning.log("the list of active alarms could not be written to disk", [("error", "\(error)")])
     }
 }

@@ -21,8 +21,9 @@ struct CopiedState {
         let lock: FileLock
         do { lock = try Files.lock("\(path)/lock") } catch let held as FileLock.Held {
             throw StartError(
-                "matriarchd has run here, and still uses state_directory = '\(path)' (\(held)): adopt a "
-                    + "copy on a node with directories of its own")
+                "matriarchd has run here, and still uses state_directory = '\(path)' (\(held)). To adopt a "
+                    + "copy of a member's data, use a node that has its own data and state directories"
+            )
         }
         var file = TwoSlotFile(directory: path)
         guard case .loaded(let bytes, _, _) = try file.load() else {

@@ -64,7 +64,10 @@ final class Disks: Sendable {
         } catch {
             return Missing(
                 reason: "the agent can't tell whether this node's disks are mounted: \(error)",
-                remedy: "make that file readable, or remove it if it is a damaged record of the disks")
+                remedy:
+                    "make that file readable, or remove it if it is Matriarch's own list of this node's "
+                    + "disks and is damaged"
+            )
         }
     }
 
@@ -72,8 +75,10 @@ final class Disks: Sendable {
         func told(_ place: Place, _ mount: String, _ holds: String, way: String) -> Missing {
             Missing(
                 reason: "no disk is mounted at \(mount), which \(holds) \(place.use) '\(place.path)'",
-                remedy: "mount that disk or a new one; this node then continues automatically. To use "
-                    + "the file system that is there now instead, \(way)")
+                remedy:
+                    "mount that disk or a new one; this node then continues automatically. To continue "
+                    + "without a separate disk at that path, \(way)"
+            )
         }
         for file in files where Files.exists(file) {
             for place in try recorded(in: file, among: places) {
@@ -165,8 +170,9 @@ final class Disks: Sendable {
             guard let file else {
                 let directories = files.map(Files.directory(of:)).joined(separator: ", ")
                 return Log.info(
-                    "this node's disks are not recorded: none of \(directories) is both writable and "
-                        + "on a different disk")
+                    "the list of this node's disks, which is used to detect a missing mount, was not "
+                        + "saved: none of \(directories) is both writable and on a different disk"
+                )
             }
             try Files.replaceDurably(file, try JSON.bytes(of: entries), mode: 0o644)
         }

@@ -79,14 +79,15 @@ struct SecretFiles: Sendable {
             findings.append(
                 Finding(
                     .warning, "secret",
-                    "\(configured) holds an old secret that a rotation has replaced: this agent uses "
-                        + "\(copy), and a new member needs that file",
+                    "\(configured) holds an old secret that a rotation has replaced. The current secret, "
+                        + "which new members need, is in \(copy)",
                     remedy: "on that node, run: cp \(copy) \(configured)"))
         }
         // A member that is there speaks for itself.
         let isPrimary = document?.primaryMember?.name == node
         for member in members where security.behind.contains(MemberID(member.name)) {
-            let text = "the former secret is still accepted from a node that identifies as \(member.name)"
+            let text =
+                "the old cluster secret is still accepted from any node that connects as \(member.name)"
             if member.name == node {
                 let cause =
                     member.notReady.first?.reason ?? member.reason

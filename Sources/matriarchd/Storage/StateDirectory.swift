@@ -46,7 +46,7 @@ struct StateDirectory {
     private static func unusable(_ key: String, _ path: String, _ error: SystemError) -> StartError {
         let advice =
             switch error.code {
-            case EROFS: "it must be writable, and its file system is mounted read-only"
+            case EROFS: "the directory must be writable, but its file system is mounted read-only"
             case ENOSPC, EDQUOT: "its file system is full: make room there"
             case EIO: "check the disk for faults"
             default:
@@ -63,7 +63,7 @@ struct StateDirectory {
         case .empty:
             let fresh = StateDirectory.fresh(member, .none, nil)
             loaded = Loaded(durable: fresh, notices: [])
-            Log.notice("starting as a new instance: there is no state in \(path) yet")
+            Log.notice("starting as a new node: there is no saved cluster state in \(path) yet")
             do { try file.store(StateDirectory.encode(fresh)) } catch {
                 throw Self.unusable("state_directory", path, error)
             }
@@ -73,8 +73,9 @@ struct StateDirectory {
                     + "member's term, vote "
                     + "and cluster configuration; without it the member must not vote. Check the disk "
                     + "for faults. If another "
-                    + "member is the primary, this one can come back as a new instance that clones its data "
-                    + "again: move state.a and state.b away and start matriarchd")
+                    + "member is the primary, this node can join again as a new instance and clone its "
+                    + "data from the primary: move state.a and state.b away and start matriarchd"
+            )
         case .loaded(let bytes, _, let damaged):
             let durable = try decode(bytes)
             guard durable.member == member else {
@@ -102,21 +103,24 @@ struct StateDirectory {
         if let obstacle = file.obstacle { throw Self.unusable("state_directory", path, obstacle) }
         do { return try file.load() } catch {
             throw StartError(
-                "state_directory = '\(path)': \(error): this user must be able to read and write it")
+                "state_directory = '\(path)': \(error): the user that runs matriarchd must be able to read "
+                    + "and write this directory"
+            )
         }
     }
 
     private func decode(_ bytes: [UInt8]) throws -> DurableState {
         do { return try JSONDecoder().decode(DurableState.self, from: Data(bytes)) } catch {
             throw StartError(
-                "the state in \(path) is intact but not understood (\(error)): was it written by a newer "
-                    + "matriarchd? Install that version")
+                "the state in \(path) is intact, but this matriarchd can't read its format (\(error)). If "
+                    + "it was written by a newer matriarchd, install that version"
+            )
         }
     }
 
     static func encode(_ durable: DurableState) -> [UInt8] {
         do { return Array(try JSONEncoder().encode(durable)) } catch {
-            fatalError("the durable state can't be encoded: \(error)")
+            fatalError("internal error: the agent's state can't be encoded: \(error)")
         }
     }
 

@@ -28,7 +28,7 @@ final class CatalogArchiveLink: PeerService, @unchecked Sendable {
         for _ in 0..<Self.attempts {
             guard let answer = try ask(member, piece) else { continue }
             if let bytes = answer.bytes { return Array(bytes) }
-            throw Failure("\(member) does not send the upgrade's files: \(answer.error ?? "")")
+            throw Failure("\(member) could not send the files that the upgrade needs: \(answer.error ?? "")")
         }
         throw Failure("\(member) does not answer the request for the upgrade's files")
     }

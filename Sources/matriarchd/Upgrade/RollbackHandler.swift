@@ -20,7 +20,8 @@ final class RollbackHandler: PeerService {
             ask(reserve) { [self] trial in
                 if let why = trial.refusal {
                     return call.fail(
-                        .refused, "\(reserve) can't take over for the rollback, so nothing is changed: \(why)"
+                        .refused,
+                        "\(reserve) can't become the primary for the rollback, so nothing was changed: \(why)"
                     )
                 }
                 if let why = trial.obstacle {

@@ -127,7 +127,7 @@ final class UpgradeHandler: PeerService {
         guard check.hasLeftovers else { return }
         BackgroundJob("upgrade", on: loop).run(limit: limit, { try check.removeLeftovers() }) {
             $0.get {
-                Log.warning("the files of an upgrade's rehearsal can't be removed", [("error", "\($0)")])
+                Log.warning("the temporary files of an upgrade check can't be removed", [("error", "\($0)")])
             }
         }
     }
