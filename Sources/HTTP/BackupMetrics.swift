@@ -21,7 +21,8 @@ extension Metric {
         },
         Metric(
             "matriarch_archive_rpo_seconds", .gauge,
-            "The most seconds of commits that would be lost if all members were lost now."
+            "Worst-case data loss (RPO), in seconds of commits, if all members were lost now and the "
+                + "cluster had to be restored from backup."
         ) {
             $0.report.status.archive?.lag?.rpoSeconds.map(Double.init)
         },
@@ -38,7 +39,7 @@ extension Metric {
         failure("matriarch_backup_overdue", "1 while the newest backup is older than the schedule allows.") {
             $0.record?.overdue
         },
-        failure("matriarch_backup_damaged", "1 while the newest backup holds pages that fail their checksum.")
+        failure("matriarch_backup_damaged", "1 while the newest backup contains pages with checksum errors.")
         {
             $0.record?.damage
         },
@@ -65,12 +66,16 @@ extension Metric {
 
     /// Left out unless this is a standby cluster.
     static let source = [
-        Metric("matriarch_source_following", .gauge, "1 while a standby cluster streams from its source.") {
+        Metric(
+            "matriarch_source_following", .gauge,
+            "1 while this standby cluster streams WAL from the cluster that it replicates."
+        ) {
             $0.report.status.source == nil ? nil : $0.report.status.followsSource ? 1 : 0
         },
         Metric(
             "matriarch_source_lag_bytes", .gauge,
-            "WAL of the source cluster that the standby cluster's leader has not replayed yet."
+            "Replication lag of this standby cluster: bytes of the upstream cluster's WAL that this "
+                + "cluster's leader has not replayed yet."
         ) {
             $0.report.status.source?.lagBytes.map(Double.init)
         },

@@ -21,7 +21,9 @@ enum Endpoints {
         check("/sync", "/synchronous", "200 on a standby that has every acknowledged commit") {
             $0.isSynchronous
         },
-        check("/quorum", "200 on a synchronous standby of the quorum") { $0.isCounted },
+        check("/quorum", "200 on a streaming standby that counts toward the quorum for synchronous commits") {
+            $0.isCounted
+        },
         check("/async", "/asynchronous", "200 on an asynchronous standby") {
             $0.isAsynchronous
         },
@@ -35,21 +37,22 @@ enum Endpoints {
         check("/liveness", "200 while the agent is responsive, even if Postgres is down") { $0.isAlive },
         check(
             "/readiness",
-            "200 on the writable primary and on a standby that streams with a lag of at most lag=SIZE; "
-                + "mode=write measures received instead of replayed WAL"
+            "200 on the writable primary, and on a streaming standby whose lag is at most ?lag=SIZE. "
+                + "With ?mode=write, the lag is measured by received WAL, not by replayed WAL"
         ) { $0.isReady },
     ]
 
     private static let narrowing = "lag=SIZE, replication_state=WORD, tag_NAME=VALUE"
 
     private static let documents: [HTTPEndpoint] = [
-        HTTPEndpoint("/patroni", summary: "this node, in Patroni's format") { report, request in
+        HTTPEndpoint("/patroni", summary: "the status of this node, in Patroni's format") { report, request in
             .json(200, PatroniDocuments.node(report, request.now))
         },
-        HTTPEndpoint("/cluster", summary: "all members, in Patroni's format") { report, request in
+        HTTPEndpoint("/cluster", summary: "the status of all members, in Patroni's format") {
+            report, request in
             .json(200, encode(PatroniDocuments.cluster(report, request.now)))
         },
-        HTTPEndpoint("/history", summary: "the timelines, in Patroni's format") { report, _ in
+        HTTPEndpoint("/history", summary: "the timeline history, in Patroni's format") { report, _ in
             .json(200, encode(PatroniDocuments.history(report)))
         },
         HTTPEndpoint("/config", summary: "the cluster-wide settings, in Patroni's format") { report, _ in
@@ -60,13 +63,17 @@ enum Endpoints {
         HTTPEndpoint(
             "/flycheck/vm", summary: "health checks of the machine, one per line", answer: FlyChecks.machine),
         HTTPEndpoint("/flycheck/role", summary: "the role of this node, in one word", answer: FlyChecks.role),
-        HTTPEndpoint("/status", summary: "the cluster as this node sees it", answer: status),
-        HTTPEndpoint("/explain", summary: "why the primary is the primary, and which members could take over")
-        {
+        HTTPEndpoint("/status", summary: "the status of the cluster, as this node sees it", answer: status),
+        HTTPEndpoint(
+            "/explain", summary: "why the current primary was chosen, and which members could take over"
+        ) {
             report, request in
             // What was true when the agent reported last would be told as if it were so now.
             guard report.isValid(at: request.now), let explain = report.explain else {
-                return .text(503, "the agent of this node has not reported in time: ask another member\n")
+                return .text(
+                    503,
+                    "this node's agent is not responding, so its status is out of date: ask another "
+                        + "member\n")
             }
             return .json(200, encode(explain()))
         },
@@ -75,10 +82,10 @@ enum Endpoints {
         },
         HTTPEndpoint("/metrics", summary: "metrics for Prometheus", answer: metrics),
         HTTPEndpoint("/ui", summary: "the status page", answer: Page.response),
-        HTTPEndpoint("/ui/style.css", summary: "the style sheet of the page") { _, _ in
+        HTTPEndpoint("/ui/style.css", summary: "the style sheet of the status page") { _, _ in
             HTTPResponse(status: 200, type: "text/css; charset=utf-8", body: PackageResources.style_css)
         },
-        HTTPEndpoint("/ui/script.js", summary: "the script that refreshes the page") { _, _ in
+        HTTPEndpoint("/ui/script.js", summary: "the script that refreshes the status page") { _, _ in
             HTTPResponse(
                 status: 200, type: "text/javascript; charset=utf-8", body: PackageResources.script_js)
         },
@@ -145,7 +152,7 @@ enum Endpoints {
             return Array(try encoder.encode(value)) + [UInt8(ascii: "\n")]
         } catch {
             // Only an infinite number in a report could do that.
-            return Array("{\"error\":\"the report cannot be written as JSON\"}\n".utf8)
+            return Array("{\"error\":\"internal error: the status could not be encoded as JSON\"}\n".utf8)
         }
     }
 }

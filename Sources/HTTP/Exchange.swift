@@ -39,7 +39,9 @@ extension HTTPEndpoint {
         _ path: String, summary: String,
         question: @escaping @Sendable (HTTPRequest) throws(BadRequest) -> LogQuestion
     ) {
-        self.init(path, summary: summary) { _, _ in .text(503, "this node has no Postgres to ask\n") }
+        self.init(path, summary: summary) { _, _ in
+            .text(503, "this node does not run Postgres, so it has no LSN\n")
+        }
         self.question = question
     }
 

@@ -112,7 +112,7 @@ public struct HTTPReport: Sendable {
     public init(status: StatusReport) { self.status = status }
 
     /// What is said for an agent that does not report.
-    static let silence = "the agent has not reported in time"
+    static let silence = "the agent is not responding, so its status is out of date"
 
     public func isWritable(at now: Instant) -> Bool { isValid(at: now) && now < writableUntil }
     public func isValid(at now: Instant) -> Bool { now < validUntil }

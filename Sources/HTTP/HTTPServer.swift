@@ -190,7 +190,8 @@ public final class HTTPServer {
             let question = try question(asked)
             let held = HeldRequest()
             guard waiting.hold(request, held) else {
-                return reply(request, .text(503, "\(waitingLimit) requests are waiting already: try again\n"))
+                return reply(
+                    request, .text(503, "\(waitingLimit) LSN requests are waiting already: try again\n"))
             }
             log(question) { waiting.answer(held, LogPlace.response($0)) }
         } catch {

@@ -20,7 +20,8 @@ enum LogPlace {
 
     static let endpoints = [
         HTTPEndpoint(
-            "/lsn", summary: "the LSN of this node: written on a primary, replayed on a standby",
+            "/lsn",
+            summary: "this node's WAL position: the last LSN written on a primary, or replayed on a standby",
             question: { request in LogQuestion(target: nil, deadline: request.now + timeout) }),
         HTTPEndpoint(
             "/lsn/wait",
@@ -51,7 +52,7 @@ enum LogPlace {
     static func response(_ answer: WALAnswer) -> HTTPResponse {
         switch answer {
         case .reached(let place): .text(200, "\(place)\n")
-        case .late(let place): .text(504, "timed out: this node is at \(place)\n")
+        case .late(let place): .text(504, "timed out: this node has only reached LSN \(place)\n")
         case .unknown(let why): .text(503, "\(why)\n")
         }
     }

@@ -28,7 +28,9 @@ public enum MachineChecks {
             + ["memory", "cpu", "io"].map { name in
                 timed(name) { () throws(SystemError) in
                     let path = "/proc/pressure/\(name)"
-                    guard Files.exists(path) else { return (true, "this kernel does not measure it") }
+                    guard Files.exists(path) else {
+                        return (true, "this kernel does not report \(name) pressure")
+                    }
                     return pressure(try Files.readText(path), on: name)
                 }
             }

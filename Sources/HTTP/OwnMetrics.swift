@@ -13,7 +13,7 @@ extension Metric {
             return [Sample(labels: Array(zip(infoLabels, values)), value: 1)]
         },
         Metric(
-            "matriarch_up", .gauge, "1 while the agent updates its status in time; 0 when the agent hangs."
+            "matriarch_up", .gauge, "1 while the agent is responsive; 0 when the agent hangs."
         ) { scrape in
             scrape.report.isValid(at: scrape.now) ? 1 : 0
         },
@@ -27,18 +27,20 @@ extension Metric {
         ) { scrape in scrape.seconds(until: scrape.report.leaseUntil) },
         Metric(
             "matriarch_lease_renewal_gap_seconds", .histogram,
-            "Seconds of the lease that had elapsed at each renewal, while this node was the primary.",
+            "Seconds between renewals of this node's lease as primary. If the gap reaches "
+                + "lease_duration, the primary stops accepting writes.",
             labels: []
         ) { $0.report.renewalGaps?.samples() ?? [] },
         Metric("pg_up", .gauge, "1 while the local Postgres answers the agent's queries.") { scrape in
             scrape.statistics == nil ? 0 : 1
         },
         oneOf(
-            "matriarch_role", "1 for the role that this node has.", label: "role",
+            "matriarch_role", "This node's role: 1 for the current role, 0 for the others.", label: "role",
             ["primary", "replica", "witness", "proxy", "none"]
         ) { scrape in scrape.report.isValid(at: scrape.now) ? scrape.report.role.rawValue : "none" },
         oneOf(
-            "matriarch_state", "1 for the state that this node is in.", label: "state",
+            "matriarch_state", "This node's state: 1 for the current state, 0 for the others.",
+            label: "state",
             MemberState.allCases.map(\.rawValue)
         ) { scrape in scrape.report.state.rawValue },
         Metric(
@@ -53,7 +55,8 @@ extension Metric {
         },
         Metric(
             "matriarch_probe_silence_seconds", .gauge,
-            "How long the connection probe and the disk probe have been waiting for an answer.",
+            "How long the agent's health probes of Postgres and of the disk have been waiting for an "
+                + "answer.",
             labels: ["probe"]
         ) { scrape in
             guard let probes = scrape.report.probes else { return [] }
@@ -84,7 +87,8 @@ extension Metric {
     private static let cluster = [
         Metric(
             "matriarch_problem", .gauge,
-            "1 for each current alarm, warning and note. Problems that result from another one are omitted.",
+            "1 for each current alarm, warning and note. A problem that is caused by another problem "
+                + "is omitted.",
             labels: ["kind", "member", "part", "severity"]
         ) { scrape in
             scrape.report.status.problemList.map { problem in
@@ -116,23 +120,28 @@ extension Metric {
         Metric("matriarch_voters", .gauge, "Number of voting members.") { scrape in
             Double(scrape.voters.count)
         },
-        Metric("matriarch_voters_reachable", .gauge, "Voters that are reachable, as this node sees it.") {
+        Metric(
+            "matriarch_voters_reachable", .gauge,
+            "Number of voting members that are reachable, as seen from this node."
+        ) {
             scrape in
             Double(scrape.voters.count(where: \.reachable))
         },
         Metric(
             "matriarch_quorum_margin", .gauge,
-            "How many more voters may be lost without losing the majority; negative when it is lost."
+            "How many more voting members can fail before the cluster loses quorum; negative when "
+                + "quorum is lost."
         ) { scrape in
             let voters = scrape.voters
             guard !voters.isEmpty else { return nil }
             return Double(voters.count(where: \.reachable) - (voters.count / 2 + 1))
         },
-        Metric("matriarch_synchronous_standbys", .gauge, "Standbys in the synchronous set.") {
+        Metric("matriarch_synchronous_standbys", .gauge, "Number of synchronous standbys.") {
             scrape in
             Double(scrape.report.status.synchronous.standbys.count)
         },
-        Metric("matriarch_synchronous_needed", .gauge, "Standbys that must confirm each commit.") { scrape in
+        Metric("matriarch_synchronous_needed", .gauge, "Number of standbys that must confirm each commit.") {
+            scrape in
             Double(scrape.report.status.synchronous.need)
         },
         Metric(
@@ -172,7 +181,8 @@ extension Metric {
             "Times this node became the writable primary since its agent started.", labels: ["cause"]
         ) { $0.report.takeovers.causeSamples },
         Metric(
-            "matriarch_takeover_phase_seconds", .histogram, "How long each phase of a takeover took.",
+            "matriarch_takeover_phase_seconds", .histogram,
+            "Duration of each phase of the failovers and switchovers that made this node the primary.",
             labels: ["phase"]
         ) { $0.report.takeovers.phaseSamples },
     ]
@@ -195,7 +205,8 @@ extension Metric {
         },
         Metric(
             "matriarch_proxy_kept_sessions", .gauge,
-            "Sessions whose state the proxy tracks so that it can move them to a new primary."
+            "Client sessions that the proxy is tracking, so that it can move them to a new primary "
+                + "without disconnecting them."
         ) {
             $0.report.proxy.map { Double($0.kept) }
         },
@@ -238,7 +249,10 @@ extension Metric {
         ) {
             $0.report.copied.map { Double($0.bytes) }
         },
-        Metric("matriarch_copy_size_bytes", .gauge, "Total bytes of the running clone or rewind.") {
+        Metric(
+            "matriarch_copy_size_bytes", .gauge,
+            "Total bytes that the running clone or rewind of this node has to copy."
+        ) {
             $0.report.copied.map { Double($0.total) }
         },
     ]

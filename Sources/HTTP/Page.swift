@@ -67,8 +67,8 @@ struct Page {
         guard isValid else {
             return Verdict(
                 tone: "bad", title: "The agent of \(status.node) hangs",
-                text: "The agent has not updated its status in time. Open this page on another member, "
-                    + "and restart matriarchd on \(status.node).")
+                text: "The agent is not responding, so this page is out of date. Open this page on "
+                    + "another member, and restart matriarchd on \(status.node).")
         }
         if let target = status.switchoverTo {
             return Verdict(
@@ -89,7 +89,7 @@ struct Page {
         guard isWritable else {
             return Verdict(
                 tone: "bad", title: "Writes are blocked",
-                text: "\(primary) is the primary, but its write probe has not succeeded lately."
+                text: "\(primary) is the primary, but no recent test write has succeeded on it."
             )
         }
         let alarms = status.problemList.count { $0.severity == .alarm }
@@ -110,7 +110,7 @@ struct Page {
         let standbys = synchronous.standbys
         let who =
             synchronous.need >= standbys.count ? list(standbys) : "\(synchronous.need) of \(list(standbys))"
-        return "Each commit is also on \(who) before it is acknowledged."
+        return "Each commit is replicated to \(who) before it is acknowledged."
     }
 
     private func list(_ names: [String]) -> String {

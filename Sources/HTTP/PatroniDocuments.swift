@@ -49,7 +49,8 @@ enum PatroniDocuments {
         if !report.isValid(at: now) { return HTTPReport.silence }
         if report.role == .primary, !report.isWritable(at: now) {
             return report.reason
-                ?? "the primary does not accept writes: its lease has expired, or writes are not enabled yet"
+                ?? "the primary does not accept writes: its lease (permission to write, renewed by "
+                + "a majority of voters) has expired, or writes are not enabled yet"
         }
         return report.reason
     }

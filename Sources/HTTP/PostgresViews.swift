@@ -79,9 +79,11 @@ struct PostgresView: Sendable {
             Column("buffers_checkpoint", .counter, "Buffers written by checkpoints."),
             Column("buffers_clean", .counter, "Buffers written by the background writer."),
             Column(
-                "maxwritten_clean", .counter, "Times that cleaning stopped at bgwriter_lru_maxpages."),
+                "maxwritten_clean", .counter,
+                "Times the background writer stopped a cleaning scan because it reached "
+                    + "bgwriter_lru_maxpages."),
             Column("buffers_backend", .counter, "Buffers that sessions had to write themselves."),
-            Column("buffers_backend_fsync", .counter, "Times a session had to flush a file itself."),
+            Column("buffers_backend_fsync", .counter, "Times a backend had to run its own fsync call."),
             Column("buffers_alloc", .counter, "Buffers allocated."),
             Column(
                 "stats_reset", .counter, "When these statistics were reset, in Unix time.",
@@ -116,8 +118,10 @@ struct PostgresView: Sendable {
             Column("temp_files", .counter, "Temporary files created by queries."),
             Column("temp_bytes", .counter, "Bytes written to temporary files."),
             Column("deadlocks", .counter, "Deadlocks detected."),
-            Column("blk_read_time", .counter, "Milliseconds spent reading (with track_io_timing)."),
-            Column("blk_write_time", .counter, "Milliseconds spent writing (with track_io_timing)."),
+            Column(
+                "blk_read_time", .counter, "Milliseconds spent reading data blocks; needs track_io_timing."),
+            Column(
+                "blk_write_time", .counter, "Milliseconds spent writing data blocks; needs track_io_timing."),
             Column(
                 "stats_reset", .counter, "When these statistics were reset, in Unix time.",
                 as: since("stats_reset")),
@@ -127,11 +131,12 @@ struct PostgresView: Sendable {
         prefix: "pg_stat_database_conflicts", labels: ["datid", "datname"],
         columns: [
             Column(
-                "confl_tablespace", .counter, "Queries cancelled in recovery: dropped tablespace."),
-            Column("confl_lock", .counter, "Queries cancelled in recovery: lock timeout."),
-            Column("confl_snapshot", .counter, "Queries cancelled in recovery: old snapshot."),
-            Column("confl_bufferpin", .counter, "Queries cancelled in recovery: pinned buffer."),
-            Column("confl_deadlock", .counter, "Queries cancelled in recovery: deadlock."),
+                "confl_tablespace", .counter,
+                "Queries cancelled on a standby because of a dropped tablespace."),
+            Column("confl_lock", .counter, "Queries cancelled on a standby because of a lock timeout."),
+            Column("confl_snapshot", .counter, "Queries cancelled on a standby because of an old snapshot."),
+            Column("confl_bufferpin", .counter, "Queries cancelled on a standby because of a pinned buffer."),
+            Column("confl_deadlock", .counter, "Queries cancelled on a standby because of a deadlock."),
         ], source: "pg_stat_database_conflicts order by datid")
 
     private static let standbys = PostgresView(

@@ -13,7 +13,8 @@ struct KeyMapping {
     static let hook =
         "The closest equivalent is hook_command, but it gets different arguments (operate/hooks.md)."
     static let fromArchive =
-        "Standbys stream their WAL, and read no archive but Matriarch's backup repository."
+        "Standbys get their WAL by streaming. The only WAL archive that they can read is Matriarch's "
+        + "backup repository."
     static let failoverTime =
         "A failed primary is replaced after lease_duration, which is 5 s by default "
         + "(operate/timeouts.md)."

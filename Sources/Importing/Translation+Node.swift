@@ -8,7 +8,7 @@ extension Translation {
             if let port = UInt16(given.port), port > 0 { return Int(port) }
             remark(
                 .attention, given.key,
-                "NOT taken over: set \(ours) yourself. A port must be a number from 1 to 65535.")
+                "NOT imported: set \(ours) yourself. A port must be a number from 1 to 65535.")
             return nil
         }
         let standard = Configuration.standard
@@ -45,8 +45,8 @@ extension Translation {
         set(lines)
         remark(
             .attention, nil,
-            "Port \(proxy) of EVERY member routes to the primary. To read from a particular standby, "
-                + "or from a load balancer, connect directly to Postgres on port "
+            "Port \(proxy) of EVERY member routes to the primary. Clients and load balancers that "
+                + "need to read from a particular standby must connect directly to Postgres on port "
                 + "\(value(of: "postgres_port") ?? "\(standard.postgresPort)").")
     }
 
@@ -74,10 +74,13 @@ extension Translation {
         } else {
             suggest(
                 "peers", isKnown ? others : "",
-                "REQUIRED on a standby, with cluster_secret_file: the other members' addresses"
+                "REQUIRED on a standby, together with cluster_secret_file. List the other members' "
+                    + "addresses"
                     + (isKnown ? " (\(origin))" : ""))
         }
-        suggest("bootstrap_expect", "1", "On the primary ONLY, until it has been adopted")
+        suggest(
+            "bootstrap_expect", "1",
+            "Set this ONLY on the primary, and only until the primary has been adopted")
     }
 
     /// Postgres waits for the standbys in `synchronous_standby_names` however long they are down.
@@ -85,16 +88,17 @@ extension Translation {
         set("synchronous_mode", "quorum_strict", from: origin)
         remark(
             .attention, origin,
-            "Matriarch chooses the synchronous standbys: a commit waits for one of two standbys, or "
-                + "two of four, in the primary's region. If your commits waited for more standbys, or for "
-                + "specific ones, this is WEAKER than your present setup.")
+            "Matriarch chooses the synchronous standbys: a commit waits for one standby if the "
+                + "primary's region has two, and for two if it has four. If your commits now wait for more "
+                + "standbys, or for specific ones, Matriarch gives WEAKER protection against data loss.")
         noteFirstStandby()
     }
 
     mutating func noteFirstStandby() {
         remark(
             .attention, nil,
-            "During the move, commits do not wait for any standby until the first standby has joined.")
+            "During the migration, replication is asynchronous until the first standby has joined "
+                + "the Matriarch cluster.")
     }
 
     mutating func suggestPasswordFile(for origin: String) {
@@ -109,12 +113,12 @@ extension Translation {
     mutating func keepReplicationRole(_ name: String?, of key: String) {
         remark(
             .needless, key,
-            "Members replicate with the role in replication_role. Your existing replication role is "
-                + "kept: drop it after the move.")
+            "Matriarch replicates with its own role (the setting replication_role). Your existing "
+                + "replication role is kept: drop it after the migration.")
         guard name == Configuration.standard.replicationRole else { return }
         set(
             "replication_role", "matriarch_replication",
-            from: "\(key) already uses Matriarch's default name for this role")
+            from: "Changed from the default, because \(key) already uses the default role name")
     }
 
     mutating func setPriority(_ priority: Int, of key: String, in tags: inout [String]) {
@@ -122,7 +126,8 @@ extension Translation {
         if priority > 1000 {
             remark(
                 .attention, key,
-                "The highest priority is 1000: choose values that keep the members in the same order.")
+                "The priority was lowered to 1000, which is Matriarch's maximum. Choose priorities "
+                    + "up to 1000 that keep your members in the same order.")
         }
     }
 }

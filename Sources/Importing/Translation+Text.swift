@@ -39,12 +39,12 @@ extension Translation.Line {
 extension Translation.Fate {
     fileprivate var heading: String {
         switch self {
-        case .attention: "Check before you move"
-        case .command: "Done by a command"
+        case .attention: "Check before you migrate"
+        case .command: "Replaced by a matriarch command"
         case .noCounterpart: "No equivalent in Matriarch"
-        case .unknown: "Unknown, and not taken over"
-        case .timer: "Timers, not taken over"
-        case .adopted: "Taken over by matriarch adopt"
+        case .unknown: "Unknown settings, not imported"
+        case .timer: "Timeouts and intervals, not imported"
+        case .adopted: "Migrated later by matriarch adopt"
         case .needless: "Not needed"
         }
     }

@@ -57,7 +57,7 @@ public struct Translation: Encodable, Sendable {
     mutating func set(_ lines: [Line]) {
         guard let (key, problem) = refusal(to: lines) else { return settings += lines }
         let line = lines.first { $0.key == key } ?? lines[0]
-        remark(.attention, line.comment, "NOT taken over: set \(line.key) yourself. \(problem)")
+        remark(.attention, line.comment, "NOT imported: set \(line.key) yourself. \(problem)")
     }
 
     func refusal(to lines: [Line]) -> (key: String?, problem: String)? {

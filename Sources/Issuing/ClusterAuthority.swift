@@ -102,7 +102,9 @@ public struct ClusterAuthority: Sendable {
         var derived = [UInt8](repeating: 0, count: Int(PEER_TLS_KEY_BYTES))
         guard psk_hkdf(secret, secret.count, "matriarch tls 1 \(purpose)", &derived, derived.count) == 1
         else {
-            fatalError("OpenSSL has no HKDF with SHA-256: its default provider is missing or disabled")
+            fatalError(
+                "could not derive a key: OpenSSL does not offer HKDF with SHA-256, because its "
+                    + "default provider is missing or disabled")
         }
         return derived
     }

@@ -46,7 +46,8 @@ enum ForeignCommandTable {
     private static let wait = ForeignCommand.Flag("--wait", .ignored)
     private static let scheduled = ForeignCommand.Flag("--scheduled =", .scheduled)
     private static let byName = ForeignCommand.Flag.Effect.refused(
-        "name the member, or use --rolling for all; `matriarch status` shows roles and pending restarts")
+        "omit this flag: name the member to restart, or use --rolling to restart all members; "
+            + "`matriarch status` shows roles and pending restarts")
 
     private static let handOver = [
         ForeignCommand.Flag("--candidate =", .becomes(.to)),
@@ -114,11 +115,11 @@ enum ForeignCommandTable {
         ForeignCommand("query", advice: "use: matriarch connect -- -c 'SQL', which runs psql on the primary"),
         ForeignCommand(
             "version",
-            advice: "use: matriarch version; matriarch status --json has the versions of all members"),
+            advice: "use: matriarch version; matriarch status --json shows the versions of all members"),
         ForeignCommand(
             "reload",
-            advice: "use: systemctl reload matriarchd, on the node whose matriarch.conf changed; "
-                + "matriarch config set needs no reload"),
+            advice: "run systemctl reload matriarchd on the node whose matriarch.conf changed; changes "
+                + "made with matriarch config set need no reload"),
         ForeignCommand(
             "remove",
             advice: "use: matriarch member remove NODE for one member, or matriarch release to convert the "
@@ -138,7 +139,8 @@ enum ForeignCommandTable {
         ForeignCommand.Flag("-q --quiet -t --terse -v --verbose --log-to-file --compact", .ignored),
         ForeignCommand.Flag("--csv", .refused("use: --json")),
         ForeignCommand.Flag(
-            "--node-id =", .refused("members have names, not numbers: see matriarch member list")),
+            "--node-id =",
+            .refused("members have names, not numeric IDs: matriarch member list shows the names")),
     ]
 
     private static let repmgr = [
@@ -152,7 +154,8 @@ enum ForeignCommandTable {
                 ForeignCommand.Flag("--node-name =", .becomes(.node)),
                 ForeignCommand.Flag("--limit =", .refused("use: matriarch events --since 2h")),
                 ForeignCommand.Flag(
-                    "--event =", .refused("use: matriarch events --all --json, and select by kind")),
+                    "--event =",
+                    .refused("use: matriarch events --all --json, and filter the output by the field kind")),
             ]),
         ForeignCommand("cluster crosscheck", "cluster matrix", runs: "doctor"),
         ForeignCommand(
@@ -161,7 +164,8 @@ enum ForeignCommandTable {
                 ForeignCommand.Flag(
                     "--nagios --archive-ready --downstream --upstream --replication-lag --role --slots "
                         + "--missing-slots --repmgrd --data-directory-config",
-                    .refused("use: matriarch doctor for all checks, or matriarch status --check in a monitor")
+                    .refused(
+                        "use: matriarch doctor for all checks, or matriarch status --check for monitoring")
                 )
             ]),
         ForeignCommand(
@@ -169,10 +173,12 @@ enum ForeignCommandTable {
             flags: [
                 ForeignCommand.Flag("--siblings-follow --force-rewind --repmgrd-no-pause", .ignored),
                 ForeignCommand.Flag(
-                    "--repmgrd-force-unpause", .refused("use: matriarch resume, before the switchover")),
+                    "--repmgrd-force-unpause",
+                    .refused("omit this flag: run matriarch resume before the switchover instead")),
                 ForeignCommand.Flag("-F --force", .force),
                 ForeignCommand.Flag(
-                    "--always-promote", .refused("omit this flag: a switchover loses no commit")),
+                    "--always-promote",
+                    .refused("omit this flag: it is not needed, because a switchover loses no commits")),
             ]),
         ForeignCommand("service pause", "daemon pause", runs: "pause"),
         ForeignCommand("service unpause", "daemon unpause", runs: "resume"),
@@ -186,8 +192,8 @@ enum ForeignCommandTable {
                 + "necessary; see matriarch status"),
         ForeignCommand(
             "standby clone",
-            advice: "a new node is cloned automatically when matriarchd starts with peers set; to clone an "
-                + "existing member again, use: matriarch reinit NODE"),
+            advice: "a new node is cloned automatically when matriarchd starts, if peers is set in "
+                + "matriarch.conf; to clone an existing member again, use: matriarch reinit NODE"),
         ForeignCommand(
             "primary register", "standby register",
             advice: "no command is needed: a node joins when matriarchd starts; to keep existing data, use: "
@@ -201,12 +207,14 @@ enum ForeignCommandTable {
             advice: "use: matriarch member remove NODE"),
         ForeignCommand(
             "node service",
-            advice: "use: matriarch restart for Postgres alone, or systemctl start|stop|reload matriarchd"),
+            advice: "to restart only Postgres, use: matriarch restart; to control the whole node, use: "
+                + "systemctl start|stop|reload matriarchd"),
         ForeignCommand(
             "daemon start", "daemon stop",
             advice: "use: systemctl start|stop matriarchd, which starts and stops Postgres too; to turn off "
                 + "only automatic failover, use: matriarch pause"),
         ForeignCommand(
-            "cluster cleanup", advice: "no command is needed: each member keeps only its newest events"),
+            "cluster cleanup",
+            advice: "no command is needed: each member deletes its old events automatically"),
     ]
 }

@@ -125,7 +125,9 @@ struct ForeignCommandTranslation {
             }
         }
         guard set.isEmpty != reset.isEmpty else {
-            let mixed = "use: matriarch config set KEY=VALUE, and then matriarch config reset KEY"
+            let mixed =
+                "setting and removing values takes two commands: use matriarch config set KEY=VALUE, "
+                + "and then matriarch config reset KEY"
             throw UsageError(
                 description: "\(name): \(set.isEmpty ? ForeignCommandTable.settingsAdvice : mixed)")
         }

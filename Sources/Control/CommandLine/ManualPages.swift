@@ -98,7 +98,11 @@ enum ManualPages {
             + files([
                 (ConfigurationSources.standardPath, "the configuration file"),
                 ("/var/lib/matriarch", "data directory of Postgres, and the agent's state"),
-                ("/run/matriarch", "sockets, and lease state that is valid until the next boot"),
+                (
+                    "/run/matriarch",
+                    "sockets, and the state of the primary's lease (its time-limited permission to "
+                        + "accept writes); valid only until the next boot"
+                ),
             ]) + seeAlso("matriarch(1)", "matriarch.conf(5)")
     }
 

@@ -25,14 +25,14 @@ public enum PasswordText {
     public static func problem(with password: String, for reader: String = "libpq") -> String? {
         let scalars = password.unicodeScalars
         guard let first = scalars.first, let last = scalars.last else {
-            return "is empty: it must be the file's only line"
+            return "is empty: the file must contain exactly one line of text"
         }
         if password.utf8.count > mostBytes { return "is too long: the limit is \(mostBytes) bytes" }
         if scalars.contains(where: { Character($0).isNewline }) {
-            return "has several lines: it must be the file's only line"
+            return "has several lines: the file must contain exactly one line"
         }
         if scalars.contains(where: { $0.properties.generalCategory == .control }) {
-            return "has a control character, such as a tab: it must be printable UTF-8"
+            return "contains a control character, such as a tab: use only printable UTF-8 characters"
         }
         if first.properties.isWhitespace || last.properties.isWhitespace {
             return "begins or ends with a space, which \(reader) may drop: remove the space"

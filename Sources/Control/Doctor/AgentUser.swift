@@ -38,8 +38,9 @@ public struct AgentUser {
             let name = getpwuid(uid).map { String(cString: $0.pointee.pw_name) } ?? "\(uid)"
             return Finding(
                 .alarm, "files", "the agent would not start: \(name) can't read \(what) '\(path)': \(reason)",
-                remedy: "if other services use the file, give \(name) a copy; otherwise: "
-                    + "chown \(name) \(path.shellQuoted), and let that user enter the directories above it")
+                remedy: "if other services use the file, make a copy that \(name) owns. Otherwise run: "
+                    + "chown \(name) \(path.shellQuoted), and give that user access to the file's "
+                    + "parent directories")
         }
     }
 

@@ -20,8 +20,8 @@ extension StatusReport {
         guard let lag = archive?.lag else { return nil }
         let queue =
             lag.segments == 0
-            ? "no WAL segment is waiting"
-            : "\(lag.segments) WAL segments are waiting, the oldest for \(lag.seconds) s"
+            ? "no WAL segment is waiting to be archived"
+            : "\(lag.segments) WAL segments are waiting to be archived, the oldest for \(lag.seconds) s"
         return (lag.rpoSeconds.map { "RPO at most \($0) s" } ?? "RPO unknown")
             + "; " + queue
     }

@@ -33,7 +33,8 @@ extension Explanation {
             let text = "if zone \(loss.zone) is lost, \(loss.text)"
             guard loss.outcome == .writesStop else { return Finding(.note, "zones", text) }
             let remedy =
-                "spread the voters over three zones, and the members that can become primary over two"
+                "spread the voting members over three zones, and place members that can become "
+                + "primary in at least two zones"
             return Finding(.warning, "zones", text, remedy: remedy)
         }
     }

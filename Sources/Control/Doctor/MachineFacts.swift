@@ -88,7 +88,7 @@ extension MachineFacts {
         guard disk.freeBytes < scarceBytes else { return nil }
         return Finding(
             disk.freeBytes < scarceBytes / 8 ? .alarm : .warning, "disk",
-            "the disk of \(disk.setting) (\(disk.path)) has \(disk.freeBytes.byteSize) free",
+            "the disk of \(disk.setting) (\(disk.path)) has only \(disk.freeBytes.byteSize) free",
             remedy: Finding.fullDiskRemedy)
     }
 
@@ -105,7 +105,8 @@ extension MachineFacts {
             found.append(
                 Finding(
                     .warning, "clock",
-                    "the kernel uses the clock source \(clockSource), which is slow to read",
+                    "the kernel uses the clock source \(clockSource), which is slow to read and can "
+                        + "slow down Postgres",
                     remedy: "see `dmesg` for why the kernel stopped using the clock source tsc"))
         }
         return found
@@ -137,9 +138,10 @@ extension MachineFacts {
                     .warning, "memory",
                     "vm.overcommit_memory is 1: the OOM killer may kill Postgres",
                     remedy:
-                        "first raise vm.overcommit_ratio until CommitLimit in /proc/meminfo is well above "
-                        + "Committed_AS, or new processes will fail. Then run `sysctl -w "
-                        + "vm.overcommit_memory=2`, on a standby first. Save both settings in /etc/sysctl.d"))
+                        "first raise vm.overcommit_ratio until CommitLimit in /proc/meminfo is well "
+                        + "above Committed_AS; if you skip this step, new processes will fail. Then "
+                        + "run `sysctl -w vm.overcommit_memory=2`, on a standby first. Save both "
+                        + "settings in /etc/sysctl.d"))
         }
         return found
     }
@@ -149,14 +151,17 @@ extension MachineFacts {
         if let openFiles, openFiles < Self.fewFiles {
             found.append(
                 Finding(
-                    .warning, "limits", "each Postgres process may open only \(openFiles) files",
+                    .warning, "limits",
+                    "each Postgres process may open only \(openFiles) files, which may be too "
+                        + "few under load",
                     remedy: "set LimitNOFILE=65536 in the systemd unit that starts Postgres"))
         }
         if let owner, owner >= Self.firstOrdinaryUser, removesIPC == true {
             found.append(
                 Finding(
                     .alarm, "limits",
-                    "systemd-logind removes the shared memory of user \(owner) when that user logs out",
+                    "systemd-logind removes the shared memory of user \(owner) when that user logs "
+                        + "out, which can crash Postgres",
                     remedy:
                         "set RemoveIPC=no in /etc/systemd/logind.conf, then systemctl restart systemd-logind")
             )

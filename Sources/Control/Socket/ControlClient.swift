@@ -18,7 +18,7 @@ public struct ControlClient {
             case .unreachable(let why): "the agent is not reachable: \(why)"
             case .forbidden(let why): "not permitted: \(why)"
             case .silent(let path, let seconds): "the agent on \(path) did not answer within \(seconds) s"
-            case .broken(let why): "the agent's answer ended early: \(why)"
+            case .broken(let why): "could not get a complete answer from the agent: \(why)"
             }
         }
 
@@ -51,7 +51,9 @@ public struct ControlClient {
         while true {
             switch ControlFrame.take(from: &buffer, limit: ControlFrame.answerLimit) {
             case .incomplete: try read(fd, into: &buffer, silence)
-            case .tooLong(let length): throw Failure.broken("a message of \(length) bytes is too long")
+            case .tooLong(let length):
+                throw Failure.broken(
+                    "the agent sent a message of \(length) bytes, which is over the size limit")
             case .frame(let frame):
                 switch ControlFrame.answer(frame) {
                 case .exit(let code, let reason): return (code, reason)
@@ -80,11 +82,11 @@ public struct ControlClient {
 
     private func send(_ request: ControlRequest, _ fd: Int32) throws(Failure) {
         guard let bytes = try? ControlFrame.encode(request) else {
-            throw .broken("the request cannot be encoded")
+            throw .broken("internal error: the request could not be encoded")
         }
         // It fits the socket's buffer whole, or something is wrong with it.
         guard (try? Sockets.write(fd, bytes)) == .bytes(bytes.count) else {
-            throw .unreachable("\(path): the request could not be sent")
+            throw .unreachable("\(path): the request could not be sent to the agent")
         }
     }
 

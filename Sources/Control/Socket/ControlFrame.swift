@@ -89,7 +89,9 @@ enum ControlFrame {
             body = (try? encoder.encode(Exit(exit: code, reason: reason))).map(Array.init)
         }
         // Strings and whole numbers always make JSON.
-        guard let body else { fatalError("control: an answer of text cannot be encoded") }
+        guard let body else {
+            fatalError("internal error: a reply to a command could not be encoded as JSON")
+        }
         return framed(body)
     }
 

@@ -211,7 +211,8 @@ public final class ControlServer {
         case .incomplete: return
         case .tooLong(let length):
             let rule = "at most \(ControlFrame.requestLimit) bytes"
-            finish(id, .usage, reason: "a request of \(length) bytes: must be \(rule)")
+            finish(
+                id, .usage, reason: "the request is too large: it has \(length) bytes, and must be \(rule)")
         case .frame(let frame):
             client.input = []
             guard let request = ControlFrame.request(frame) else {

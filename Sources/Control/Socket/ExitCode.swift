@@ -14,10 +14,10 @@ public enum ExitCode: Int32, CaseIterable, Sendable {
     public var meaning: String {
         switch self {
         case .done: "done"
-        case .refused: "refused or failed, reason on stderr"
+        case .refused: "the command was refused or failed; the reason is on stderr"
         case .usage: "wrong usage"
         case .unreachable: "the agent is not reachable"
-        case .tryAgain: "no quorum or timed out, may be tried again"
+        case .tryAgain: "the cluster has no quorum, or the command timed out; you can try again"
         case .notPermitted: "not permitted"
         case .configuration: "wrong configuration"
         }

@@ -25,11 +25,11 @@ struct PatroniFiles {
         } else if given == nil, Self.isDynamic(first) {
             dynamic = first
             warnings.append(
-                "This is only the dynamic configuration. To import names and paths too, run: "
-                    + "matriarch import patroni patroni.yml --dynamic \(path)")
+                "This file contains only Patroni's dynamic configuration. To import names and paths "
+                    + "too, run: matriarch import patroni patroni.yml --dynamic \(path)")
             return
         } else {
-            throw ImportError(path, "is not a configuration of Patroni: it has no scope, name or data_dir")
+            throw ImportError(path, "is not a Patroni configuration file: it has no scope, name or data_dir")
         }
         guard let given else {
             findDynamic(in: own["data_dir"]?.text)
@@ -59,9 +59,10 @@ struct PatroniFiles {
         local["bootstrap"] = bootstrap.map(YAML.mapping)
         dynamicPrefix = "bootstrap.dcs."
         warnings.append(
-            "The live settings were NOT read (\(reason)). bootstrap.dcs and Patroni's defaults were "
-                + "used, so a synchronous_mode that was turned on later is missing here. Run this as root or "
-                + "postgres on the member, or pass the output of patronictl show-config with --dynamic.")
+            "Patroni's live settings were NOT read (\(reason)). The import used bootstrap.dcs and "
+                + "Patroni's defaults instead. If synchronous_mode was turned on after the bootstrap, this "
+                + "file lacks it. Run the import as root or postgres on the member, or pass the output of "
+                + "patronictl show-config with --dynamic.")
     }
 
     private mutating func load(_ path: String) throws(ImportError) -> [String: YAML] {
@@ -78,7 +79,7 @@ struct PatroniFiles {
         let document = try reader.document()
         guard let entries = document.entries else {
             let found = document == .null ? "it is empty" : "lines of the form key: value are expected"
-            throw ImportError(path, "is not a configuration of Patroni: \(found)")
+            throw ImportError(path, "is not a Patroni configuration file: \(found)")
         }
         sources.append(path)
         warnings += reader.repeatedKeys.prefix(20).map {

@@ -35,7 +35,8 @@ struct PatroniImport {
         for path in local.paths() + dynamic.paths(below: prefix) {
             result.remark(
                 .unknown, path,
-                "The import does not know these keys. Check whether you still need what they did.")
+                "These settings were not recognized, and were not imported. Check whether you still "
+                    + "need them.")
         }
         return result
     }
@@ -55,7 +56,10 @@ struct PatroniImport {
     /// The text of a local key. A list or a mapping in its place gets a remark.
     private mutating func text(_ key: String) -> String? {
         guard let value = local.take(key) else { return nil }
-        if value.text == nil { result.remark(.attention, key, "NOT taken over: a single value is expected.") }
+        if value.text == nil {
+            result.remark(
+                .attention, key, "NOT imported: the value must be a single value, not a list or mapping.")
+        }
         return value.text.flatMap { $0.isEmpty ? nil : $0 }
     }
 
@@ -67,7 +71,7 @@ struct PatroniImport {
             guard let value = text(theirs) ?? (theirs.contains(".") ? nil : text("postgresql." + theirs))
             else {
                 let text =
-                    "Not set in the file, so Matriarch's default is used. PATRONI_ environment "
+                    "Not set in Patroni's file, so Matriarch's default is used. PATRONI_ environment "
                     + "variables are not read."
                 result.remark(.attention, theirs, text)
                 continue
@@ -79,7 +83,8 @@ struct PatroniImport {
         if let path = text(key) ?? shared { result.set("postgres_bin_directory", path, from: key) }
         if local.take("postgresql.config_dir") != nil {
             result.remark(
-                .adopted, "postgresql.config_dir", "The Postgres settings are moved into the data directory.")
+                .adopted, "postgresql.config_dir",
+                "matriarch adopt moves the Postgres configuration into the data directory.")
         }
     }
 
@@ -104,23 +109,23 @@ struct PatroniImport {
         }
         if wildcard == nil, hosts.count > 1 {
             let text =
-                "Matriarch listens on one address, or on all addresses with '*'. Clients that use "
-                + "one of the other addresses can no longer connect."
+                "Only one of these addresses was imported, so clients that use the others can no "
+                + "longer connect. To listen on all addresses, set listen_address = '*'."
             result.remark(.attention, listenKey, text)
         }
         let listening = [checks?.hosts ?? "", result.value(of: "listen_address") ?? "*"]
         if checks != nil, Set(listening.map { ["", "0.0.0.0", "::"].contains($0) ? "*" : $0 }).count > 1 {
             result.remark(
                 .attention, "restapi.listen",
-                "The host is not taken over: like all of Matriarch's ports, http_port listens on "
-                    + "listen_address.")
+                "The host part was not imported: Matriarch serves HTTP on listen_address, like "
+                    + "everything else.")
         }
         let port = listen.map { $0.port ?? "5432" } ?? connect?.port ?? "5432"
         if let mapped = connect?.port, mapped != port {
             result.remark(
                 .attention, connectKey,
-                "The port in this address is not taken over: members connect to the ports that "
-                    + "the other members really listen on.")
+                "The port in this address was not imported: members connect to each other's "
+                    + "listening ports directly, without port mapping.")
         }
         result.setPorts(
             clients: (port, "the port of \(listenKey)"),
@@ -153,7 +158,8 @@ struct PatroniImport {
             if value.boolean != true {
                 result.remark(
                     .attention, "tags.\(word)",
-                    "Patroni treats any text as true, so this tag was imported as enabled.")
+                    "This tag was imported as enabled, because Patroni treats any text value as "
+                        + "true, even a quoted 'false'.")
             }
         }
         for (key, value) in theirs.sorted(by: { $0.key < $1.key }) {
@@ -165,17 +171,21 @@ struct PatroniImport {
                 if !tags.contains("nosync") { tags.append("nosync") }
             } else if key == "sync_priority" || key == "nostream" {
                 result.remark(
-                    .noCounterpart, path, "Every standby streams, and commits wait for the fastest standbys.")
+                    .noCounterpart, path,
+                    "In Matriarch every standby uses streaming replication, and synchronous "
+                        + "commits wait for whichever standbys answer first.")
             } else if let label = Self.label(key, value) {
                 tags.append(label)
             } else {
                 let text =
-                    "NOT taken over: the tag may contain a secret, or cannot be written as a label "
-                    + "key=value."
+                    "NOT imported: the tag may contain a secret, or does not fit the form key=value."
                 result.remark(.attention, path, text)
             }
         }
-        guard !tags.isEmpty else { return result.remark(.needless, "tags", "None of the tags is in effect.") }
+        guard !tags.isEmpty else {
+            return result.remark(
+                .needless, "tags", "None of Patroni's tags is enabled, so no tag was imported.")
+        }
         result.set("tags", tags.joined(separator: ", "), from: origin)
     }
 
@@ -222,14 +232,18 @@ struct PatroniImport {
                 result.remark(
                     count.integer == 1 ? .needless : .attention,
                     "\(prefix)synchronous_node_count = \(count.integer.map(String.init) ?? "?")",
-                    "A commit waits for one standby out of two, or for two standbys out of four."
-                        + (count.integer == 1 ? "" : " That may be fewer copies than now, and so WEAKER."))
+                    "Matriarch chooses the number itself: a commit waits for one standby if there "
+                        + "are two, and for two standbys if there are four."
+                        + (count.integer == 1
+                            ? ""
+                            : " That may be fewer standbys than now, which gives WEAKER protection "
+                                + "against data loss."))
             }
         } else {
             if names.first?.trimmed.isEmpty == false || facts.namesSynchronousStandbys == true {
                 result.setStrictMode(from: "synchronous_standby_names")
             } else if mode != nil, mode?.boolean == nil {
-                result.remark(.attention, origin, "NOT taken over: the value is not true, false or quorum.")
+                result.remark(.attention, origin, "NOT imported: the value is not true, false or quorum.")
             } else {
                 let advice =
                     ": a failover may lose commits. With 'auto', a failover loses no commits once "
@@ -238,7 +252,9 @@ struct PatroniImport {
             }
             for (key, value) in [("synchronous_mode_strict", strict), ("synchronous_node_count", count)]
             where value != nil {
-                result.remark(.needless, prefix + key, "No effect without Patroni's synchronous_mode.")
+                result.remark(
+                    .needless, prefix + key,
+                    "This setting had no effect, because Patroni's synchronous_mode is not on.")
             }
         }
         let key = "maximum_lag_on_failover"
@@ -254,14 +270,14 @@ struct PatroniImport {
             result.remark(
                 .adopted, "\(path) (\(names))",
                 "matriarch adopt --check lists the parameters that will change. To change a "
-                    + "parameter after the move, run: matriarch config set KEY=VALUE")
+                    + "parameter after the migration, run: matriarch config set KEY=VALUE")
             guard let list = value.entries?["unix_socket_directories"]?.words,
                 let first = list.first(where: { $0.hasPrefix("/") }),
                 !result.suggestions.contains(where: { $0.key == "proxy_socket_directory" })
             else { continue }
             let comment =
-                "unix_socket_directories: for clients that connect through a Unix socket. The socket "
-                + "in this directory routes to the primary"
+                "From unix_socket_directories. Set this if clients connect through a Unix socket: "
+                + "the socket in this directory routes them to the primary"
             result.suggest("proxy_socket_directory", first, comment)
         }
     }
@@ -270,7 +286,9 @@ struct PatroniImport {
     private mutating func methods() {
         let method = local.take("bootstrap.method")
         if method != nil {
-            result.remark(.needless, "bootstrap.method", "Patroni used this only to create the database.")
+            result.remark(
+                .needless, "bootstrap.method",
+                "Patroni used this setting only when it first created the cluster.")
         }
         let lists = ["create_replica_methods", "create_replica_method"]
         let named = [source.local, source.dynamic].flatMap { all in
@@ -282,7 +300,9 @@ struct PatroniImport {
         Self.apply(fates, to: &dynamic, prefix: prefix, &result)
         if let name = method?.text, !name.isEmpty, !name.contains("."), local.take("bootstrap." + name) != nil
         {
-            result.remark(.needless, "bootstrap." + name, "Patroni used this only to create the database.")
+            result.remark(
+                .needless, "bootstrap." + name,
+                "Patroni used this setting only when it first created the cluster.")
         }
     }
 }

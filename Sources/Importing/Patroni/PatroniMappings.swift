@@ -3,13 +3,17 @@ enum PatroniMappings {
     static let stores = ["etcd", "etcd3", "consul", "zookeeper", "exhibitor", "kubernetes", "raft"]
 
     static let local = [
-        KeyMapping(.needless, "namespace " + stores.joined(separator: " "), "The agents need no DCS."),
+        KeyMapping(
+            .needless, "namespace " + stores.joined(separator: " "),
+            "Matriarch needs no DCS such as etcd or Consul."),
         KeyMapping(
             .needless,
             """
             ctl restapi.authentication restapi.auth restapi.allowlist restapi.allowlist_include_members
             restapi.connect_address restapi.request_queue_size
-            """, "Nothing can be changed over HTTP. Commands use a Unix socket."),
+            """,
+            "Matriarch's HTTP port is read-only. The matriarch command reaches the agent through "
+                + "a Unix socket."),
         KeyMapping(
             .noCounterpart,
             """
@@ -21,28 +25,32 @@ enum PatroniMappings {
         KeyMapping(.noCounterpart, "log", "The agent logs to the journal, or to standard error."),
         KeyMapping(
             .noCounterpart, "watchdog",
-            "A guard process stops a primary whose lease expires. Set watchdog_device to protect "
-                + "against a failure of the guard too."),
+            "Matriarch has its own watchdog process, which stops a primary that has lost contact "
+                + "with the majority of voters. To be protected even if that process fails, set "
+                + "watchdog_device."),
         KeyMapping(
-            .attention, "citus", "Matriarch does not tell a Citus coordinator of a worker's failover."),
-        KeyMapping(.needless, "bootstrap.dcs", "The live dynamic configuration was read instead."),
+            .attention, "citus", "Matriarch does not notify the Citus coordinator when a worker fails over."),
+        KeyMapping(
+            .needless, "bootstrap.dcs",
+            "The import used Patroni's current dynamic configuration instead of this section."),
         KeyMapping(
             .needless,
             """
             bootstrap.initdb bootstrap.users bootstrap.pg_hba bootstrap.post_init bootstrap.post_bootstrap
-            """, "Patroni used this only to create the database."),
+            """, "Patroni used this setting only when it first created the cluster."),
         KeyMapping(
             .needless,
             """
             postgresql.pgpass postgresql.proxy_address postgresql.authentication.rewind postgresql.pg_rewind
             postgresql.database
-            """, "The agents have roles and connections of their own."),
+            """, "Matriarch connects to Postgres with its own roles and connection settings."),
         KeyMapping(
             .noCounterpart, "postgresql.bin_name postgresql.config_base_name",
-            "Postgres' programs and postgresql.conf must have their usual names."),
+            "Matriarch does not support custom names for the Postgres binaries or for postgresql.conf."),
         KeyMapping(
             .needless, dynamic.flatMap(\.keys).joined(separator: " ") + " " + mapped,
-            "Patroni ignores this outside the dynamic configuration, and so does the import."),
+            "Not imported: Patroni reads this setting only from its dynamic configuration, and "
+                + "ignores it in the local file."),
     ]
 
     private static let mapped =
@@ -55,52 +63,65 @@ enum PatroniMappings {
             .timer, "primary_start_timeout master_start_timeout primary_stop_timeout master_stop_timeout",
             "stop_timeout limits how long a shutdown of Postgres takes. operate/guarantees.md "
                 + "explains when a crash leads to a failover."),
-        KeyMapping(.timer, "member_slots_ttl", "A member's slot stays until the member is removed."),
-        KeyMapping(.needless, "failsafe_mode", "The agents need no DCS."),
-        KeyMapping(.needless, "check_timeline max_timelines_history", "The agents keep track of timelines."),
-        KeyMapping(.noCounterpart, "maximum_lag_on_syncnode", "Commits wait for the fastest standbys."),
+        KeyMapping(
+            .timer, "member_slots_ttl",
+            "Matriarch keeps a member's replication slot until the member is removed."),
+        KeyMapping(.needless, "failsafe_mode", "Matriarch needs no DCS such as etcd or Consul."),
+        KeyMapping(
+            .needless, "check_timeline max_timelines_history",
+            "Matriarch checks and tracks timelines automatically."),
+        KeyMapping(
+            .noCounterpart, "maximum_lag_on_syncnode",
+            "In Matriarch, synchronous commits wait for whichever standbys answer first."),
         KeyMapping(.command, "pause", "The new cluster is not paused. To pause it, run: matriarch pause"),
         KeyMapping(
             .noCounterpart, "slots ignore_slots",
-            "Matriarch does not create slots from a list. Logical slots survive a failover "
-                + "automatically (operate/logical-replication.md); physical slots that you created do not."),
+            "Matriarch does not create replication slots from its configuration. Logical slots "
+                + "survive a failover automatically (operate/logical-replication.md); physical slots that "
+                + "you created do not."),
         KeyMapping(
             .attention, "standby_cluster",
-            "Create a new cluster with standby_source, or promote this standby cluster before you "
-                + "move it."),
+            "This is a standby cluster. Either promote it before you migrate it, or create a new "
+                + "Matriarch standby cluster with the setting standby_source."),
     ]
 
     /// Keys that both configurations may have.
     static let common = [
         KeyMapping(
             .adopted, "postgresql.pg_hba postgresql.pg_ident",
-            "The files that Patroni wrote become the cluster's access rules. To change them after "
-                + "the move, run: matriarch access set FILE"),
-        KeyMapping(.adopted, "postgresql.custom_conf", "Included files are read too."),
+            "The pg_hba.conf and pg_ident.conf that Patroni wrote become the cluster's access rules. "
+                + "To change them after the migration, run: matriarch access set FILE"),
+        KeyMapping(
+            .adopted, "postgresql.custom_conf",
+            "matriarch adopt also reads the files that postgresql.conf includes."),
         KeyMapping(
             .needless,
             """
             postgresql.use_pg_rewind postgresql.use_slots postgresql.remove_data_directory_on_rewind_failure
             postgresql.remove_data_directory_on_diverged_timelines
             """,
-            "Standbys always have slots. A standby that has diverged is rewound, or else cloned again."),
+            "Matriarch always uses replication slots. A standby that has diverged is repaired with "
+                + "pg_rewind, or cloned again if that is not possible."),
         KeyMapping(
             .needless, "postgresql.use_unix_socket postgresql.use_unix_socket_repl",
-            "The agents have roles and connections of their own."),
+            "Matriarch connects to Postgres with its own roles and connection settings."),
         KeyMapping(
             .timer, "postgresql.pg_ctl_timeout",
             "stop_timeout limits how long a shutdown of Postgres takes."),
         KeyMapping(.noCounterpart, "postgresql.callbacks postgresql.before_stop", KeyMapping.hook),
         KeyMapping(
             .attention, "postgresql.pre_promote",
-            "hook_command is called with before-promote, but it cannot prevent the promotion."),
+            "The closest equivalent is hook_command, which runs before a promotion (event "
+                + "before-promote). However, it cannot prevent the promotion."),
         KeyMapping(.noCounterpart, "postgresql.recovery_conf.restore_command", KeyMapping.fromArchive),
         KeyMapping(
             .noCounterpart, "postgresql.recovery_conf",
-            "Give a delayed standby the tag delay=1h. Put the other parameters into that standby's "
-                + "postgresql.conf."),
+            "For a delayed standby, set a tag such as delay=1h. Put any other recovery parameters "
+                + "into that standby's postgresql.conf."),
         KeyMapping(.noCounterpart, "postgresql.basebackup", cloning),
     ]
 
-    static let cloning = "A new standby is cloned from a member or from a backup, as clone_from says."
+    static let cloning =
+        "Matriarch clones a new standby from a member or from a backup, depending on the setting "
+        + "clone_from."
 }

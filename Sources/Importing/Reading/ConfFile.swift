@@ -37,18 +37,21 @@ struct ConfFile {
         return try (include.kind == .directory ? files(in: include.path) : [include.path]).compactMap {
             file in
             guard !include.isTooDeep, paths.count < Self.mostFiles else {
-                let limit = "more than \(SettingInclude.mostDepth) deep, or more than \(Self.mostFiles) files"
-                throw ImportError(path, line: line, "includes \(limit): does it include itself?")
+                let limit =
+                    "files more than \(SettingInclude.mostDepth) levels deep, or more than "
+                    + "\(Self.mostFiles) files"
+                throw ImportError(path, line: line, "includes \(limit): does the file include itself?")
             }
             if let text = try files.textIfThere(file) { return (file, try lines(text, of: file)) }
             if include.kind == .optionalFile { return nil }
-            throw ImportError(path, line: line, "includes \(file), which is not there")
+            throw ImportError(path, line: line, "includes \(file), which does not exist")
         }
     }
 
     private func files(in directory: String) throws(ImportError) -> [String] {
         switch files.names(directory) {
-        case .failure(.missing): throw ImportError(directory, "is included, but there is no such directory")
+        case .failure(.missing):
+            throw ImportError(directory, "is named in include_dir, but there is no such directory")
         case .failure(.unreadable(let reason)): throw ImportError(directory, "cannot be read: \(reason)")
         case .success(let names): return SettingInclude.files(among: names, in: directory)
         }

@@ -11,7 +11,7 @@ extension ConfigurationFiles {
         case .success(let bytes):
             let text = Self.decoded(bytes)
             guard !text.utf8.contains(0) else {
-                throw ImportError(path, "is not a text file, since it holds zero bytes: save it as UTF-8")
+                throw ImportError(path, "is not a text file, because it contains NUL bytes: save it as UTF-8")
             }
             // Old editors of the Mac end lines with a carriage return alone.
             return text.utf8.contains(UInt8(ascii: "\n")) ? text : text.replacing("\r", with: "\n")

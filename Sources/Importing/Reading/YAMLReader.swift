@@ -40,7 +40,7 @@ final class YAMLReader {
         input = .allocate(capacity: text.utf8.count + 1)
         _ = input.initialize(from: text.utf8)
         let isReady = yaml_parser_initialize(parser) == 1
-        precondition(isReady, "libyaml has no memory for a parser")
+        precondition(isReady, "out of memory: libyaml could not create a parser")
         yaml_parser_set_input_string(parser, input.baseAddress, text.utf8.count)
     }
 
@@ -57,7 +57,9 @@ final class YAMLReader {
         _ = try next()
         let after = try next()
         guard after.type == YAML_STREAM_END_EVENT else {
-            throw error(after.mark, "a second document begins here, and Patroni takes only one")
+            throw error(
+                after.mark,
+                "a second YAML document begins here, but a Patroni configuration file may contain only one")
         }
         return value
     }
@@ -67,8 +69,8 @@ final class YAMLReader {
             guard let anchored = anchors[event.text] else {
                 throw error(
                     event.mark,
-                    "no anchor with this alias's name is defined before it: put a value that begins "
-                        + "with * in quotes")
+                    "YAML reads a value that begins with * as an alias, but no anchor has this name: "
+                        + "if you meant plain text, put the value in quotes")
             }
             try count(anchored.values, anchored.bytes, depth: depth + anchored.height, at: event.mark)
             return anchored.value
@@ -95,10 +97,13 @@ final class YAMLReader {
 
     private func count(_ more: Int, _ moreBytes: Int, depth: Int, at mark: yaml_mark_t) throws(ImportError) {
         (values, bytes, deepest) = (values + more, bytes + moreBytes, max(deepest, depth))
-        if depth > Self.mostDepth { throw error(mark, "values are nested more than \(Self.mostDepth) deep") }
+        if depth > Self.mostDepth {
+            throw error(mark, "values are nested more than \(Self.mostDepth) levels deep")
+        }
         guard values > Self.mostValues || bytes > Self.mostBytes else { return }
         let limit = "\(Self.mostValues) values or \(Self.mostBytes.byteSize)"
-        throw error(mark, "with its aliases written out, the file has more than \(limit)")
+        throw error(
+            mark, "the file is too large: with its YAML aliases written out, it has more than \(limit)")
     }
 
     private func sequence(depth: Int) throws(ImportError) -> YAML {
@@ -115,7 +120,10 @@ final class YAMLReader {
         while case let event = try next(), event.type != YAML_MAPPING_END_EVENT {
             let key = try value(from: event, depth: depth)
             guard let name = key == .null ? "null" : key.text else {
-                throw error(event.mark, "a key must be text: is this a template that was never filled in?")
+                throw error(
+                    event.mark,
+                    "a YAML key must be text, not a list or mapping: does the file still contain a "
+                        + "template placeholder such as {{ name }}?")
             }
             let value = try value(from: try next(), depth: depth)
             guard key == .scalar("<<", isPlain: true) else {
@@ -125,7 +133,9 @@ final class YAMLReader {
             let sources = if case .sequence(let items) = value { items } else { [value] }
             for source in sources.reversed() {
                 guard let entries = source.entries else {
-                    throw error(event.mark, "<< takes a mapping, or a list of mappings")
+                    throw error(
+                        event.mark,
+                        "the value of the YAML merge key << must be a mapping, or a list of mappings")
                 }
                 merged.merge(entries) { $1 }
             }
@@ -159,7 +169,10 @@ final class YAMLReader {
         default: break
         }
         if let tag = event.tag, tag != "!", !tag.hasPrefix("tag:yaml.org,2002:") {
-            throw error(event.mark, "Patroni knows no such tag: quote a value that begins with !")
+            throw error(
+                event.mark,
+                "YAML reads a value that begins with ! as a tag, and Patroni does not support this "
+                    + "tag: put the value in quotes")
         }
         return event
     }

@@ -19,12 +19,13 @@ struct RepmgrImport {
 
     mutating func run(secretFile: String?) -> Translation {
         result.suggest(
-            "cluster_name", "main", "repmgr has no cluster name. The name must be the same on all members")
+            "cluster_name", "main",
+            "repmgr has no cluster name, so choose one. Use the same name on all members")
         for key in ["node_name", "data_directory"] {
             if let value = take(key) {
                 result.set(key, value, from: key)
             } else {
-                result.remark(.attention, key, "Not set in the file, so Matriarch's default is used.")
+                result.remark(.attention, key, "Not set in repmgr.conf, so Matriarch's default is used.")
             }
         }
         if let path = take("pg_bindir") { result.set("postgres_bin_directory", path, from: "pg_bindir") }
@@ -35,7 +36,7 @@ struct RepmgrImport {
         result.suggestPasswordFile(for: "The role postgres")
         result.suggest(
             "node_kind", "witness",
-            "On a witness ONLY. A witness runs no Postgres, so do not run matriarch adopt on it")
+            "Set this ONLY on a witness. A witness runs no Postgres, so do not run matriarch adopt on it")
         for fate in RepmgrMappings.all {
             for key in fate.keys {
                 guard let value = rest.removeValue(forKey: key) else { continue }
@@ -46,7 +47,8 @@ struct RepmgrImport {
         for key in rest.keys.sorted() {
             result.remark(
                 .unknown, KeyMapping.shown(key),
-                "The import does not know these keys. Check whether you still need what they did.")
+                "These settings were not recognized, and were not imported. Check whether you still "
+                    + "need them.")
         }
         return result
     }
@@ -62,8 +64,8 @@ struct RepmgrImport {
             result.setAddress(host, from: "the host of conninfo")
         } else {
             let text =
-                "Could not read a single host from this value: set node_address yourself, and check "
-                + "proxy_port."
+                "The import needs exactly one host in conninfo, and could not find it: set "
+                + "node_address yourself, and check proxy_port."
             result.remark(.attention, "conninfo", text)
         }
         let port =
@@ -86,7 +88,7 @@ struct RepmgrImport {
             let origin = given == nil ? "repmgr's default priority" : "priority"
             result.set("tags", priority > 0 ? tags[0] : "nofailover", from: origin)
         } else {
-            result.remark(.attention, "priority", "NOT taken over: the value is not a whole number.")
+            result.remark(.attention, "priority", "NOT imported: the value is not a whole number.")
         }
         if let location = take("location") {
             result.set("region", location, from: "location")
@@ -121,9 +123,10 @@ struct RepmgrImport {
         case nil:
             result.remark(
                 .attention, nil,
-                "Postgres' own settings were NOT read. If the primary has synchronous_standby_names, "
-                    + "set synchronous_mode = 'quorum_strict': the default, 'auto', is WEAKER than that. "
-                    + "If the primary has no synchronous standbys, 'off' keeps replication asynchronous.")
+                "The import could NOT read postgresql.conf. If synchronous_standby_names is set on "
+                    + "the primary, set synchronous_mode = 'quorum_strict', because the default, 'auto', "
+                    + "gives WEAKER protection against data loss. Otherwise, synchronous_mode = 'off' "
+                    + "keeps replication asynchronous.")
         }
     }
 }

@@ -1,8 +1,12 @@
 /// The keys of repmgr that turn into no setting of ours.
 enum RepmgrMappings {
     static let all = [
-        KeyMapping(.needless, "node_id node cluster upstream_node", "Members are identified by their names."),
-        KeyMapping(.adopted, "config_directory", "The Postgres settings are moved into the data directory."),
+        KeyMapping(
+            .needless, "node_id node cluster upstream_node",
+            "Matriarch identifies members by name, not by ID."),
+        KeyMapping(
+            .adopted, "config_directory",
+            "matriarch adopt moves the Postgres configuration into the data directory."),
         KeyMapping(
             .timer,
             """
@@ -23,7 +27,8 @@ enum RepmgrMappings {
                 + "did more than call repmgr, move the extra steps into hook_command (operate/hooks.md)."),
         KeyMapping(
             .attention, "failover_validation_command",
-            "hook_command is called with before-promote, but it cannot prevent the promotion."),
+            "The closest equivalent is hook_command, which runs before a promotion (event "
+                + "before-promote). However, it cannot prevent the promotion."),
         KeyMapping(.noCounterpart, "event_notification_command event_notifications", KeyMapping.hook),
         KeyMapping(
             .needless,
@@ -39,22 +44,27 @@ enum RepmgrMappings {
             connection_check_query reconnect_loop_sync child_nodes_check_interval
             child_nodes_disconnect_min_count child_nodes_connected_min_count child_nodes_disconnect_timeout
             child_nodes_connected_include_witness child_nodes_disconnect_command
-            """, "A majority elects the primary, and a primary without a majority stops itself."),
+            """,
+            "In Matriarch a majority of voting members elects the primary. A primary that loses "
+                + "contact with the majority stops itself."),
         KeyMapping(
-            .needless, "use_replication_slots replication_type", "Standbys always have physical slots."),
+            .needless, "use_replication_slots replication_type",
+            "Matriarch always uses physical replication slots for its standbys."),
         KeyMapping(
             .needless, "ssh_options rsync_options passfile use_primary_conninfo_password",
-            "The agents have roles and connections of their own, and use no SSH."),
+            "Matriarch connects with its own roles and connection settings, and does not use SSH."),
         KeyMapping(
             .noCounterpart,
             """
             pg_basebackup_options barman_host barman_server barman_config pg_backupapi_host
             pg_backupapi_node_name pg_backupapi_remote_ssh_command pg_backupapi_backup_id
-            """, "A new standby is cloned from a member or from a backup, as clone_from says."),
+            """,
+            "Matriarch clones a new standby from a member or from a backup, depending on the "
+                + "setting clone_from."),
         KeyMapping(
             .attention, "tablespace_mapping",
-            "A cloned standby has each tablespace at the same path as the server that it was cloned "
-                + "from."),
+            "Matriarch does not remap tablespaces: a new standby uses the same tablespace paths as "
+                + "the server that it was cloned from."),
         KeyMapping(.noCounterpart, "restore_command archive_cleanup_command", KeyMapping.fromArchive),
         KeyMapping(
             .adopted, "recovery_min_apply_delay",
@@ -69,6 +79,6 @@ enum RepmgrMappings {
             """
             monitoring_history archive_ready_warning archive_ready_critical replication_lag_warning
             replication_lag_critical
-            """, "Use the metrics and their alert rules (operate/monitoring.md)."),
+            """, "Use Matriarch's Prometheus metrics and alert rules instead (operate/monitoring.md)."),
     ]
 }

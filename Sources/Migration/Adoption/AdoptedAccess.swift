@@ -54,7 +54,8 @@ struct AdoptedAccess {
             // systemd makes the runtime directory when the agent starts.
             if access(trial.runtimeDirectory, W_OK | X_OK) != 0 { trial.runtimeDirectory = "/tmp" }
             if let reason = try TrialServer(trial).obstacle(toLoading: client) {
-                report.lines.append("Postgres could not be used to check the access rules: \(reason)")
+                report.lines.append(
+                    "could not test whether Postgres accepts the access rules (pg_hba.conf): \(reason)")
             }
             report.lines += notes(client, own)
         } catch {
@@ -64,9 +65,10 @@ struct AdoptedAccess {
 
     private func notes(_ client: ClientRules, _ own: OwnNetworks) -> [String] {
         var notes = [
-            "\(path) becomes the cluster's access rules, with its user name maps. An address in a "
-                + "rule still means the client's address, whichever node the client connects through. "
-                + "Rules of type local apply to the Unix socket in \(old.socketDirectory)"
+            "\(path) becomes the cluster's access rules, together with the user name maps "
+                + "(pg_ident.conf). Rules still match the client's own address, even if the client "
+                + "connects through another node's proxy. Rules of type local apply to the Unix socket in "
+                + "\(old.socketDirectory)"
         ]
         notes += client.rules.compactMap { rule in
             (rule.unmatchedName(own) ?? change(of: rule)).map {
@@ -92,13 +94,13 @@ struct AdoptedAccess {
         if terms.wantsTLS, !OperatorTLS.isTrue(settings.assigned["ssl"]),
             [.hostssl, .hostnossl].contains(rule.kind)
         {
-            return "the server will offer TLS, and most clients use TLS when it is offered: those "
-                + "clients will "
+            return "after the adoption the server will offer TLS, and most clients will then use it: "
+                + "those clients will "
                 + (rule.kind == .hostssl ? "match this line" : "no longer match this line")
         }
         guard rule.method == "trust" else { return nil }
-        return "trust lets these clients in without a password; a loopback address in this rule matches "
-            + "local clients on every member"
+        return "this trust rule lets clients connect without a password. If it covers a loopback "
+            + "address, it applies to local clients on every member"
     }
 
     private var ownAddress: String { old.listenAddresses == "*" ? "127.0.0.1" : old.listenAddresses }

@@ -65,11 +65,12 @@ struct AdoptedRoles {
         guard let terms else { return }
         guard let found = Found(try server.ask(question).value) else {
             return report.lines += [
-                "Matriarch will take over any existing role named \(old.adminRole) or "
-                    + "\(terms.replicationRole), and can't check now whether such a role exists. To keep "
-                    + "your role, set admin_role or replication_role to another name",
+                "could not check whether the roles \(old.adminRole) and \(terms.replicationRole) "
+                    + "exist already. If they do, Matriarch will take them over for its own use. To keep "
+                    + "such a role unchanged, set admin_role or replication_role to another name",
                 terms.operatorPassword == nil
-                    ? "\(operatorRole) keeps its password, if it has one" : passwordNote(hasPassword: true),
+                    ? "the role \(operatorRole) keeps its password, if it has one"
+                    : passwordNote(hasPassword: true),
             ]
         }
         if found.isAdminTaken {
@@ -106,13 +107,15 @@ struct AdoptedRoles {
 
     private func passwordNote(hasPassword: Bool) -> String {
         if terms?.operatorPassword != nil {
-            return "\(operatorRole) gets the password in operator_password_file"
+            return "the role \(operatorRole) will get the password that is in operator_password_file"
         }
-        guard hasPassword else { return "\(operatorRole) has no password, and gets one from the agent" }
+        guard hasPassword else {
+            return "the role \(operatorRole) has no password, so the agent will generate one"
+        }
         return
-            "\(operatorRole) keeps its password, but Matriarch does not know that password. To store it "
-            + "for `matriarch connect` and in the file operator_password, run this later: "
-            + "matriarch password rotate operator --password-file FILE"
+            "\(operatorRole) keeps its password, but Matriarch does not know that password. To make "
+            + "it available to `matriarch connect` and in the file operator_password, run this after "
+            + "the adoption: matriarch password rotate operator --password-file FILE"
     }
 
     /// While clients still write, this costs them no time.

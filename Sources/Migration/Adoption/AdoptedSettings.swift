@@ -129,8 +129,9 @@ struct AdoptedSettings {
             server.defaultDirectory != old.dataDirectory
         {
             found.append(
-                "ssl_sni is on, and \(server.defaultDirectory)/pg_hosts.conf would no longer be "
-                    + "read: set hosts_file to that path")
+                "ssl_sni is on, but Postgres would no longer read "
+                    + "\(server.defaultDirectory)/pg_hosts.conf after the adoption: set hosts_file to that "
+                    + "path")
         }
         if server.postmaster == nil,
             let library = Libraries(old, path: assigned["dynamic_library_path"])

@@ -73,9 +73,9 @@ public struct Adoption {
         }
         if server.postmaster != nil, server.session == nil {
             report.lines.append(
-                "adopt can't log in as a superuser: set PGUSER and PGPASSWORD. Without a login, it reads "
-                    + "the settings from the configuration files, and can't speed up the shutdown "
-                    + "with a checkpoint")
+                "adopt can't log in as a superuser: set PGUSER and PGPASSWORD. Without a login, "
+                    + "adopt reads the settings from the configuration files, and can't speed up the "
+                    + "shutdown with a checkpoint")
         }
         report.lines += try manager.leftovers()
         FormerService(server: server, settingsDirectory: Files.directory(of: settings.file)).examine(
@@ -88,8 +88,8 @@ public struct Adoption {
         if isStandby { return }
         if control.wasRecovering || Files.exists(old.data("recovery.signal")) {
             throw refusal(
-                "the data is in recovery but has no standby.signal: let Postgres finish the "
-                    + "recovery, or make this server a standby")
+                "this data directory is in recovery but has no standby.signal: let Postgres finish "
+                    + "the recovery, or make this server a standby")
         }
         if !isRunning, control.state != .shutDown {
             throw refusal(
@@ -102,13 +102,13 @@ public struct Adoption {
         var notes = [
             "this standby gets the cluster's access rules, which come from the primary: its own pg_hba.conf "
                 + "and pg_ident.conf are not read",
-            "this standby will follow the cluster's primary, and is rewound first if it has diverged",
+            "this standby will follow the cluster's primary, after pg_rewind if its WAL has diverged",
         ]
         let control = try old.run("pg_controldata", ["-D", old.dataDirectory], timeout: .seconds(10))
         if control.contains(#/wal_log_hints setting: +off/#), control.contains(#/checksum version: +0/#) {
             notes.append(
-                "this standby has neither data checksums nor wal_log_hints: if it has diverged, it "
-                    + "is cloned, not rewound")
+                "this standby has neither data checksums nor wal_log_hints: pg_rewind can't be used, "
+                    + "so if this standby has diverged, it is cloned, not rewound")
         }
         return notes
     }
@@ -128,8 +128,8 @@ public struct Adoption {
             if let other = Postmaster.find(old) {
                 throw PostgresError.refused(
                     old.dataDirectory,
-                    "something has started Postgres again (process \(other.entry.pid)): first stop "
-                        + "whatever started it")
+                    "another program restarted Postgres (process \(other.entry.pid)) after adopt had "
+                        + "stopped it: stop that program first, for example Patroni or a systemd unit")
             }
             if server.postmaster != nil { try checkState(isRunning: false) }
             notes = try prepare(settings, needsRole: !isStandby && server.session == nil)
@@ -155,7 +155,9 @@ public struct Adoption {
         } catch {
             try originals.restore()
             throw PostgresError.refused(
-                "\(error)", "Postgres is stopped, and can be started with its old settings")
+                "\(error)",
+                "adopt restored the original configuration files. Postgres is stopped, and can "
+                    + "be started with its old settings")
         }
         let instance = place.instance
         return notes + [
