@@ -43,7 +43,7 @@ extension BackupSchedule {
         for case let (name, backup?, interval) in limits where interval > 0 {
             guard now - backup.ended > interval + max(interval / 2, 3600) else { continue }
             let time = BackupText.time(backup.ended)
-            return "the newest \(name), \(backup.label), is from \(time) UTC: the next one is overdue"
+            return "the next \(name) is overdue: the newest one, \(backup.label), is from \(time) UTC"
         }
         return nil
     }
@@ -114,14 +114,15 @@ extension BackupCatalog {
     public var failure: String? {
         if let openGap { return openGap.description }
         guard newest == nil, let last = backups.last else { return nil }
-        return "no backup can be restored: \(last.label) is not on the cluster's timeline history"
+        return "no backup can be restored: backup \(last.label) was taken on a timeline that is not in "
+            + "the cluster's history"
     }
 
     /// Says that the newest backup has damaged pages, and what is left.
     public var damage: String? {
         guard let newest, newest.hasErrors else { return nil }
         let sound = backups.last { !$0.hasErrors }.map {
-            "\($0.label) is the last backup without damage, and does not expire until there is a newer one"
+            "\($0.label) is the last backup without damage, and is kept until a newer undamaged one exists"
         }
         return "backup \(newest.label) holds damaged pages that fail their checksum; "
             + (sound ?? "there is no backup without damage")

@@ -94,14 +94,14 @@ public struct AgentArguments: Hashable, Sendable {
     /// What there is besides the settings, for the help and the manual page.
     public static let options = [
         ("--config FILE", "the configuration file (default: \(ConfigurationSources.standardPath))"),
-        ("--check-config", "validate all settings, print the resulting timeouts, and exit with 0 or 78"),
-        ("--json", "after --check-config: print the settings that need a restart of the node, as JSON"),
+        ("--check-config", "validate all settings and print the timeouts; exit with 78 if invalid"),
+        ("--json", "with --check-config: print the settings that need a restart of the node, as JSON"),
         ("--describe-config", "print a sample configuration file with comments"),
         ("--run-guard", "run matriarch-guard with this node's settings; used by its systemd unit"),
         ("--run-proxy", "run matriarch-proxy with this node's settings; used by its systemd unit"),
-        ("--adopt DIRECTORY", "take over an existing data directory; use `matriarch adopt` instead"),
-        ("--release", "convert this node to plain Postgres; use `matriarch release` instead"),
-        ("--KEY VALUE", "any setting; overrides the environment (MATRIARCH_KEY) and the file"),
+        ("--adopt DIRECTORY", "take over an existing data directory (internal; use `matriarch adopt`)"),
+        ("--release", "convert this node to plain Postgres (internal; use `matriarch release`)"),
+        ("--KEY VALUE", "set any setting; overrides the variable MATRIARCH_KEY and the configuration file"),
     ].map { (usage: $0.0, help: $0.1) }
 
     /// The text of `matriarchd --help`.

@@ -10,8 +10,8 @@ extension Configuration {
     public func refusal(ofLease lease: Duration) -> String? {
         guard let leastLease, lease < leastLease else { return nil }
         return
-            "lease_duration = \(Quantity.text(lease)) is too short for watchdog_device, whose "
-            + "watchdog_timeout is \(Quantity.text(watchdogTimeout)): the lease must be at least "
+            "lease_duration = \(Quantity.text(lease)) is too short for watchdog_device: with "
+            + "watchdog_timeout = \(Quantity.text(watchdogTimeout)), lease_duration must be at least "
             + Quantity.text(leastLease)
     }
 }

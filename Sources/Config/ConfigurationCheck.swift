@@ -40,7 +40,8 @@ struct ConfigurationCheck {
         let parts = (configuration.isSet(issuer) ? [issuer] : own) + ["tls_ca_file"]
         let missing = parts.filter { !configuration.isSet($0) }
         guard !missing.isEmpty, missing.count < parts.count else { return [] }
-        let problem = "a certificate needs all of \(parts.joined(separator: ", ")): set \(missing[0]) too"
+        let problem =
+            "the settings \(parts.joined(separator: ", ")) must be set together: set \(missing[0]) too"
         return [contradiction(parts, problem)]
     }
 
@@ -134,8 +135,9 @@ struct ConfigurationCheck {
             found.append(
                 contradiction(
                     ["proxy_pooler_port", "proxy_socket_directory"],
-                    "the pooler cannot connect through proxy_port, which routes back to the pooler: set "
-                        + "proxy_socket_directory, and configure the pooler to use the socket there"))
+                    "a pooler needs proxy_socket_directory, because proxy_port would route the pooler "
+                        + "back to itself. Set proxy_socket_directory, and configure the pooler to "
+                        + "connect to the socket in that directory"))
         }
         if configuration.proxyProtocol == .on, configuration.proxyPoolerPort == 0 {
             found.append(
@@ -202,10 +204,9 @@ struct ConfigurationCheck {
             contradiction(
                 ["heartbeat_interval", "lease_duration"],
                 """
-                is too long for a lease of \(Quantity.text(timings.lease)): three heartbeats would leave \
-                \(left) for the round trip to a voter, which needs at least \
-                \(Quantity.text(Timings.leastRoundTrip)); set heartbeat_interval to at most \(longest)ms, \
-                or increase lease_duration
+                is too long for a lease of \(Quantity.text(timings.lease)); set heartbeat_interval to at \
+                most \(longest)ms, or increase lease_duration. After three lost heartbeats, a voter would \
+                have \(left) to answer, but needs at least \(Quantity.text(Timings.leastRoundTrip))
                 """)
         ]
     }

@@ -74,7 +74,8 @@ package enum ConfigurationFile {
         case nil: break
         }
         guard let value = String(validating: line.valueBytes, as: UTF8.self) else {
-            throw problem("\(key): the value is not UTF-8; write letters as they are instead of as \\ooo")
+            throw problem(
+                "\(key): the value is not UTF-8; type the characters directly, not as octal escapes (\\ooo)")
         }
         return line.name.map { Line(number: number, key: $0, value: value) }
     }

@@ -14,7 +14,7 @@ public struct SettingChange: Hashable, Sendable, CustomStringConvertible {
         case .nodeRestart: return values + ", pending: needs a restart of the node"
         case .joining: return values + ", ignored: cannot be changed after the node has joined"
         case .shared: return values + ", ignored: change it with `matriarch config set KEY=VALUE`"
-        case .creation: return values + ", ignored: the file's value is used only to create the cluster"
+        case .creation: return values + ", ignored: this setting applies only when the cluster is created"
         }
     }
 

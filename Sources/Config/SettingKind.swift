@@ -101,12 +101,12 @@ extension SettingKind where Value == String {
 
     /// Postgres takes paths of up to 1023 bytes, and long names are made below a directory.
     static var path: Self {
-        path(atMost: 512, because: "room is needed for the names of the files in the directory")
+        path(atMost: 512, because: "the names of the files in the directory make the path longer still")
     }
 
     /// The path of a unix socket has at most 107 bytes, and the longest name of one is `/.s.PGSQL.65535`.
     static var socketDirectory: Self {
-        path(atMost: 92, because: "the path of a socket in it has at most 107 bytes")
+        path(atMost: 92, because: "the full path of a Unix socket in this directory must fit in 107 bytes")
     }
 
     /// Where a Postgres or a pooler can be reached on this machine.
@@ -118,7 +118,7 @@ extension SettingKind where Value == String {
                 let path = try file.parse(text)
                 let name = path.split(separator: "/").last ?? ""
                 guard name.hasPrefix(".s.PGSQL."), UInt16(name.dropFirst(9)) != nil else {
-                    throw .bad("is not a pooler's socket, whose name is .s.PGSQL.PORT")
+                    throw .bad("is not the path of a pooler's socket: it must end in .s.PGSQL.PORT")
                 }
                 return path
             },

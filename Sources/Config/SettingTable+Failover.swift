@@ -5,34 +5,37 @@ extension Setting {
             "lease_duration", \.leaseDuration, .duration(.seconds(1)...(.seconds(60))), in: .failover,
             change: .shared,
             help: """
-                How long a primary may accept writes without contact with a majority of the voters. A \
-                failover starts about this long after the primary has stopped responding. A short lease \
-                needs a fast network: 'matriarchd --check-config' prints the longest round-trip time that \
-                the lease allows.
+                How long a primary may accept writes without contact with a majority of the voters. This \
+                time-limited permission is called the lease. If the primary stops responding, a failover \
+                starts after about this time. A short lease needs a fast network: 'matriarchd \
+                --check-config' prints the longest round-trip time that the lease allows.
                 """),
         Setting(
             "lease_expiry", \.leaseExpiry, .choice, in: .failover, change: .shared, since: "0.5",
             help: """
-                What happens to a primary that cannot renew its lease, if it uses synchronous replication \
-                (its commits wait for a standby). With 'suspend', its processes are paused for up to 20s. If \
-                no other member was promoted in that time, they continue and all sessions survive. With \
-                'stop', its processes are killed. Clusters that were created before release 0.5 use 'stop'.
+                What happens to a primary that loses contact with a majority of the voters, and so cannot \
+                renew its lease (see lease_duration). With 'stop', Postgres is killed. With 'suspend', \
+                Postgres is paused for up to 20s. If no other member was promoted in that time, Postgres \
+                continues and all sessions survive. The setting applies only while the primary uses \
+                synchronous replication. Clusters that were created before release 0.5 use 'stop'.
                 """),
         Setting(
             "heartbeat_interval", \.heartbeatInterval,
             SettingKind<Duration>.duration(.milliseconds(20)...(.seconds(20))).orUnset, in: .failover,
             change: .restart, default: "lease_duration / 10", example: "500ms",
             help: """
-                How often the leader sends a heartbeat to the voters to renew its lease. Up to three \
+                How often the leader (normally the primary's agent) sends a heartbeat to the voters. \
+                Heartbeats renew the lease, which allows the primary to accept writes. Up to three \
                 heartbeats can be lost without putting the lease at risk.
                 """),
         Setting(
             "watchdog_device", \.watchdogDevice, SettingKind<String>.path.orUnset, in: .failover,
             change: .nodeRestart, default: "no watchdog", example: "/dev/watchdog",
             help: """
-                A Linux watchdog device. It resets this machine if the guard (matriarch-guard, the process \
-                that fences Postgres) stops working while this node is the primary. The agent's user must be \
-                able to write to the device; otherwise Postgres does not start.
+                A Linux watchdog device. It resets this machine if matriarch-guard stops working while this \
+                node is the primary. matriarch-guard is the process that stops Postgres when this node may \
+                no longer be the primary. The agent's user must be able to write to the device; otherwise \
+                Postgres does not start.
                 """),
         Setting(
             "watchdog_timeout", \.watchdogTimeout, .wholeSeconds(.seconds(2)...(.seconds(52))), in: .failover,
@@ -50,10 +53,10 @@ extension Setting {
                 asynchronous. A failover promotes the reachable standby with the most WAL, and commits that \
                 only the old primary had are lost. With 'quorum', no acknowledged commit is lost, because \
                 each commit waits until enough synchronous standbys have it. If too few standbys respond for \
-                the time in sync_drop, the primary continues without them, and there is no automatic \
-                failover until they are back. 'quorum_strict' is like 'quorum', except that commits keep \
-                waiting for the standbys in that case. 'auto' behaves like 'off' until three data members in \
-                the primary region have valid data, and like 'quorum' from then on.
+                longer than sync_drop, the primary stops waiting for them. There is then no automatic \
+                failover until they are back. 'quorum_strict' is like 'quorum', but the primary never stops \
+                waiting, so commits block until the standbys are back. 'auto' behaves like 'off' until three \
+                data members in the primary region have valid data, and like 'quorum' from then on.
                 """),
         Setting(
             "maximum_lag_on_failover", \.maximumLagOnFailover, .size(0...(1 << 40)), in: .failover,
@@ -67,9 +70,10 @@ extension Setting {
             SettingKind<Duration>.duration(.seconds(1)...(.seconds(86_400))).orOff, in: .failover,
             change: .shared,
             help: """
-                The longest time that a standby should need to replay the WAL that it has already received. \
-                If the estimated time stays above this limit for 30 seconds, the standby is reported as not \
-                ready. It can still be promoted if no other member could accept writes sooner.
+                A limit on a standby's replay backlog: the estimated time that it needs to replay the WAL \
+                that it has already received. If the estimate stays above this limit for 30 seconds, the \
+                standby is reported as not ready. Such a standby can still be promoted if no other member \
+                could accept writes sooner.
                 """),
         Setting(
             "drain_timeout", \.drainTimeout, .duration(.zero...(.seconds(300))), in: .failover,
@@ -83,9 +87,10 @@ extension Setting {
             "stop_timeout", \.stopTimeout, .duration(.seconds(1)...(.seconds(3600))), in: .failover,
             change: .reload,
             help: """
-                How long a planned shutdown of Postgres may take before Postgres is killed. In three cases \
-                the agent waits longer, as long as the shutdown checkpoint is still writing: when a primary \
-                stops and no other member takes over, before a rewind, and during an upgrade.
+                How long a planned shutdown of Postgres may take before Postgres is killed. The agent waits \
+                longer for a shutdown checkpoint that is still making progress, but only in three cases: \
+                before pg_rewind, during an upgrade, and when a primary stops without another member taking \
+                over.
                 """),
         Setting(
             "cold_start_wait", \.coldStartWait, .duration(.zero...(.seconds(3600))), in: .failover,
@@ -109,12 +114,12 @@ extension Setting {
             example: "ams",
             help: """
                 Additional regions whose members act as synchronous standbys, together with the members of \
-                the primary region. A failover then needs at least half of all these members. If one of \
-                these regions is unreachable, failover may therefore be impossible until the region is back \
-                or you remove it from this setting. All standbys in these regions stream directly from the \
-                primary, regardless of the setting cascade. This setting has no effect when synchronous_mode \
-                is 'off'. The cluster uses the value on the current primary, so set the same value on all \
-                members.
+                the primary region. For a failover, at least half of the members of all these regions \
+                together must then be reachable. An unreachable region can therefore block failover, until \
+                the region is back or you remove it from this setting. All standbys in these regions stream \
+                directly from the primary, regardless of the setting cascade. This setting has no effect \
+                when synchronous_mode is 'off'. The cluster uses the value on the current primary, so set \
+                the same value on all members.
                 """),
         Setting(
             "dead_member_removal", \.deadMemberRemoval,
@@ -122,29 +127,30 @@ extension Setting {
             change: .reload,
             help: """
                 How long a member may be unreachable before it is removed automatically, together with its \
-                replication slots, as if by 'matriarch member remove'. The time is counted from the election \
-                of the current primary at the earliest. A voter is removed only if the cluster can survive \
-                another failure afterwards: at least three voters must remain, and two of them must be able \
-                to become the primary. The cluster uses the value on the current primary, so set the same \
-                value on all members.
+                replication slots, as if by 'matriarch member remove'. Time before the current primary was \
+                elected does not count. A voter is removed only if the cluster can survive another failure \
+                afterwards: at least three voters must remain, and two of them must be able to become the \
+                primary. The cluster uses the value on the current primary, so set the same value on all \
+                members.
                 """),
         Setting(
             "hang_timeout", \.hangTimeout, .duration(.seconds(5)...(.seconds(3600))), in: .failover,
             change: .reload,
             help: """
-                A member is considered hung if its WAL disk completes no write, or its Postgres answers no \
-                connection, for this long. Set it higher than the longest stall that your storage can \
-                recover from.
+                How long a member's WAL disk or Postgres may be unresponsive before the member is considered \
+                hung. Unresponsive means that the disk completes no write, or that Postgres answers no \
+                connection. Set this timeout higher than the longest stall that your storage can recover \
+                from.
                 """),
         Setting(
             "hang_failover", \.hangFailover, .choice, in: .failover, change: .reload,
             help: """
                 Whether to fail over when the primary's Postgres or disk hangs and synchronous_mode is \
-                'off'. With 'on', the hung primary is fenced and a standby is promoted, which may lose the \
-                newest commits, up to maximum_lag_on_failover. With 'off', Matriarch only raises an alarm. \
-                When synchronous_mode is 'quorum' or 'quorum_strict', no commits can be lost, so a hung \
-                primary is always replaced. The cluster uses the value on the current primary, so set the \
-                same value on all members.
+                'off'. With 'on', the hung primary is stopped (fenced) and a standby is promoted, which may \
+                lose the newest commits, up to maximum_lag_on_failover. With 'off', Matriarch only raises an \
+                alarm. When synchronous_mode is 'quorum' or 'quorum_strict', no commits can be lost, so a \
+                hung primary is always replaced. The cluster uses the value on the current primary, so set \
+                the same value on all members.
                 """),
         Setting(
             "cascade", \.cascade, .choice, in: .failover, change: .reload,

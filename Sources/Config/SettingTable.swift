@@ -14,10 +14,9 @@ extension Setting {
             default: "the region of the node that creates the cluster", example: "iad",
             defaultVariables: ["PRIMARY_REGION"],
             help: """
-                The region whose members can vote and become the primary. The value is read only when the \
-                cluster is created, and is then stored in the cluster. If the value in this file differs \
-                later, the agent reports the difference and ignores it. To change the primary region, use \
-                'matriarch region move'.
+                The region whose members can vote and become the primary. The value in this file is used \
+                only to create the cluster. If you edit it later, the agent reports the difference and \
+                ignores the new value. To change the primary region, use 'matriarch region move'.
                 """),
         Setting(
             "peers", \.peers, .peers, in: .cluster, change: .restart,
@@ -35,8 +34,8 @@ extension Setting {
             help: """
                 The number of members in the primary region that must find each other before they bootstrap \
                 (create) a new cluster. All of them must agree on the same new cluster, so a network \
-                partition cannot create two clusters. If peers is set and this setting is not, the node \
-                never creates a cluster and only joins an existing one.
+                partition cannot create two clusters. A node that has peers but no bootstrap_expect never \
+                creates a cluster; it only joins an existing one.
                 """),
         Setting(
             "cluster_secret_file", \.clusterSecretFile, SettingKind<String>.path.orUnset, in: .cluster,
@@ -74,8 +73,9 @@ extension Setting {
             "tls_ca_key_file", \.tlsCAKeyFile, SettingKind<String>.path.orUnset, in: .cluster,
             change: .restart, example: "/etc/matriarch/ca.key",
             help: """
-                The private key of a certificate authority in tls_ca_file. With this key, the node issues \
-                its own certificate and renews it every week. Set it instead of tls_certificate_file and \
+                A file with the private key of your certificate authority (CA). The CA's certificate must be \
+                in tls_ca_file. The agent uses the key to issue this node's certificate, and renews that \
+                certificate every week. If you set tls_ca_key_file, do not set tls_certificate_file or \
                 tls_key_file.
                 """),
         Setting(
@@ -83,7 +83,7 @@ extension Setting {
             help: """
                 Whether Postgres connections use TLS. With 'on', clients can connect with TLS, and \
                 replication uses TLS with both sides verifying each other's certificate. The agents issue \
-                and renew the certificates. If replication_certificates is set, the default is 'off'.
+                and renew the certificates. If you set replication_certificates, tls defaults to 'off'.
                 """),
         Setting(
             "tls_names", \.tlsNames, .list(of: .host, atMost: 64), in: .cluster, change: .shared,
@@ -106,29 +106,30 @@ extension Setting {
             change: .shared,
             help: """
                 The disk usage at which the cluster becomes read-only. When a disk that holds data or WAL is \
-                this full, writes from applications are refused. They are accepted again when usage has \
-                dropped 5 percentage points below this limit. An alarm is raised 10 percentage points below \
-                the limit.
+                this full, writes from applications are refused. Writes are accepted again when usage has \
+                dropped 5 percentage points below this limit. As an early warning, an alarm is raised when \
+                usage comes within 10 percentage points of the limit.
                 """),
         Setting(
             "proxy_sessions", \.proxySessions, .choice, in: .cluster, change: .shared, since: "0.4",
             help: """
                 What happens to client sessions on proxy_port during a planned change of the primary. With \
                 'keep', the proxy moves each session to the new primary, together with its settings and \
-                prepared statements. To do this, the proxy terminates the client's TLS connection itself. \
-                'keep' needs a drain_timeout above 0, and applies only to sessions that start after you set \
-                it. With 'close', a change of the primary disconnects all sessions.
+                prepared statements. To do this, the proxy decrypts the client's TLS connection itself (TLS \
+                termination). 'keep' needs a drain_timeout above 0, and applies only to sessions that start \
+                after you set it. With 'close', a change of the primary disconnects all sessions.
                 """),
         Setting(
             "replication_certificates", \.replicationCertificates, .choice, in: .cluster, change: .restart,
             help: """
-                Whether replication uses the members' certificates. This setting has no effect on Postgres \
-                while the setting tls is on. With 'require', WAL streaming and base backups must use TLS, \
-                and the connecting side must present a member's certificate. If tls_ca_file is not set, the \
-                certificates are derived from the cluster secret. Postgres also presents this node's \
-                certificate to applications, instead of ssl_cert_file. 'offer' is compatible with both other \
-                values. To change a running cluster, first set 'offer' on one node after the other, and then \
-                set the final value.
+                Whether replication connections are authenticated with the members' certificates. While the \
+                setting tls is on, this setting has no effect on Postgres. With 'require', WAL streaming and \
+                base backups must use TLS, and the connecting node must present a member's certificate. \
+                Postgres then also presents this node's certificate to applications, instead of \
+                ssl_cert_file. If tls_ca_file is not set, the certificates are derived from the cluster \
+                secret. 'offer' is a transitional value: a node with 'offer' works with nodes that have \
+                either of the other values. To change the setting in a running cluster, first set 'offer' on \
+                every node, one at a time, and then set the final value.
                 """),
     ]
 
@@ -139,10 +140,10 @@ extension Setting {
             help: """
                 The connection string of a primary outside this cluster. A cluster that is created with this \
                 setting is a standby cluster: it clones that primary and replicates from it until you run \
-                `matriarch cluster promote`. Until the promotion, the cluster uses the value on its leader. \
-                After the promotion, the setting may stay in the file. Adding the setting to any other \
-                existing cluster does not make it a standby cluster. Instead, that cluster starts no primary \
-                as long as a data member has the setting.
+                `matriarch cluster promote`. Until the promotion, the cluster uses the value that is set on \
+                its current leader. After the promotion, the setting may stay in the file. Do not add this \
+                setting to an ordinary cluster that already exists: it does not become a standby cluster, \
+                and it starts no primary as long as any data member has the setting.
                 """),
         Setting(
             "standby_source_password_file", \.standbySourcePasswordFile, SettingKind<String>.path.orUnset,
@@ -210,11 +211,11 @@ extension Setting {
             "clone_from", \.cloneFrom, .choice, in: .node, change: .reload,
             help: """
                 Where this node gets its data when it is cloned. With 'repository', it restores the newest \
-                backup, and copies from another member if the restore fails. 'auto' does the same if the \
-                data is 1 GB or larger and the backup is not overdue; otherwise it copies from a member. \
-                With either value, a standby also fetches WAL from the backup repository if the primary has \
-                already removed that WAL. With 'member', the node always copies from another member and does \
-                not use the repository.
+                backup, and copies from another member if the restore fails. With 'auto', the node uses the \
+                backup only if the data is 1 GB or larger and the next backup is not overdue; otherwise it \
+                copies from a member. With 'repository' or 'auto', a standby also fetches WAL from the \
+                backup repository if the primary has already removed that WAL. With 'member', the node \
+                always copies from another member and does not use the repository.
                 """),
         Setting(
             "data_directory", \.dataDirectory, .path, in: .node, change: .nodeRestart,
@@ -251,15 +252,15 @@ extension Setting {
         Setting(
             "state_directory", \.stateDirectory, .path, in: .node, change: .nodeRestart,
             help: """
-                The directory in which the agent stores its Raft state: the election term, its vote, and its \
-                copy of the cluster's shared state (the cluster document). The directory must survive \
-                reboots. Never restore it from a backup.
+                The directory in which the agent stores its own state: its votes in leader elections (Raft), \
+                and its copy of the state that all members share. The directory must survive reboots. Never \
+                restore it from a backup.
                 """),
         Setting(
             "runtime_directory", \.runtimeDirectory, .socketDirectory, in: .node, change: .nodeRestart,
             help: """
-                The directory for Unix sockets, and for lease state that is valid only until the next boot. \
-                It should be on a tmpfs, such as /run.
+                The directory for Unix sockets, and for temporary files about the primary's lease that are \
+                valid only until the next boot. The directory should be on a tmpfs, such as /run.
                 """),
         Setting(
             "postgres_bin_directory", \.postgresBinDirectory, .path, in: .node, change: .nodeRestart,

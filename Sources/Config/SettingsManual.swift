@@ -64,15 +64,21 @@ public enum SettingsManual {
     public static func report(on configuration: Configuration, notices: [ConfigurationNotice]) -> String {
         let timings = configuration.timings
         let times = [
-            ("lease", timings.lease, "a primary may accept writes this long without reaching a majority"),
-            ("heartbeat", timings.heartbeat, "the leader renews its lease this often"),
+            ("lease", timings.lease, "how long a primary may accept writes without a majority of the voters"),
+            ("heartbeat", timings.heartbeat, "how often the leader (normally the primary) renews the lease"),
             (
                 "demotion", timings.demoteMargin,
-                "a primary without a majority stops this long before its lease expires"
+                "a primary that can't renew its lease stops this long before it expires"
             ),
-            ("kill", timings.killMargin, "the guard kills that primary this long before its lease expires"),
-            ("promise", timings.promise, "after a heartbeat, a voter accepts no other leader for this long"),
-            ("round trip budget", timings.roundTripBudget, "the slowest voter must answer within this time"),
+            ("kill", timings.killMargin, "matriarch-guard kills Postgres this long before the lease expires"),
+            (
+                "promise", timings.promise,
+                "how long after a heartbeat a voter refuses to elect another leader"
+            ),
+            (
+                "round trip budget", timings.roundTripBudget,
+                "the longest network round trip to a voter that the lease tolerates"
+            ),
             (
                 "agent restart budget", timings.agentRestartBudget,
                 "the primary keeps running if its agent restarts within this time"

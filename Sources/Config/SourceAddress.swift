@@ -34,10 +34,10 @@ public struct SourceAddress: Hashable, Sendable {
         let (hosts, ports) = (list("host"), list("port").map { $0.isEmpty ? 5432 : Int($0) ?? 0 })
         guard hosts.count <= Self.mostHosts, !hosts.contains(where: { $0.isEmpty || $0.hasPrefix("/") })
         else {
-            throw .bad("needs host=, with 1 to \(Self.mostHosts) names or addresses")
+            throw .bad("must contain host= with 1 to \(Self.mostHosts) host names or IP addresses")
         }
         guard ports.count == 1 || ports.count == hosts.count, ports.allSatisfy((1...65535).contains) else {
-            throw .bad("needs one port from 1 to 65535, or one for each host")
+            throw .bad("must have one port for all hosts or one port for each host, from 1 to 65535")
         }
         (self.hosts, self.ports) = (hosts, hosts.indices.map { ports[min($0, ports.count - 1)] })
         user = values.removeValue(forKey: "user") ?? "postgres"
@@ -45,7 +45,8 @@ public struct SourceAddress: Hashable, Sendable {
         parameters = values.filter { !Self.ignored.contains($0.key) }
         guard parameters.keys.allSatisfy(Self.passed.contains) else {
             throw .bad(
-                "has a keyword other than host, port, user, password, \(Self.passed.joined(separator: ", "))")
+                "has an unsupported keyword; allowed: host, port, user, password, "
+                    + Self.passed.joined(separator: ", "))
         }
     }
 

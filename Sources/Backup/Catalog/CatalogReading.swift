@@ -73,7 +73,8 @@ extension BackupCatalog {
         let tool = PgBackRest(instance, stanza: policy.repository.stanza, directory: directory)
         defer {
             do { try tool.forget() } catch {
-                Log.warning("a settings file of pgBackRest can't be removed", [("error", "\(error)")])
+                Log.warning(
+                    "a temporary pgBackRest configuration file can't be removed", [("error", "\(error)")])
             }
         }
         do { try tool.write(policy) } catch {

@@ -10,10 +10,10 @@ public enum ExtraOption {
         (["repo1-path", "repo1-s3-bucket"], "the location is set by --repository"),
         (["repo1-cipher"], "encryption is set by --passphrase-file"),
         (["repo1-retention", "expire-", "oldest"], "retention is set by --keep"),
-        (["repo1-s3-endpoint"], "it is set by --s3-endpoint"),
+        (["repo1-s3-endpoint"], "the S3 endpoint is set by --s3-endpoint"),
         (
             ["repo1-host", "repo1-local", "tls-server", "backup-standby"],
-            "each member accesses the repository directly"
+            "each member must access the repository directly, without a repository host"
         ),
         (["archive-"], "the agents control how WAL is archived, and no WAL may be dropped"),
         (["exclude", "db-include", "db-exclude", "online", "dry-run"], "a backup must be complete"),
@@ -28,7 +28,7 @@ public enum ExtraOption {
                 "pg", "stanza", "config", "cmd", "lock-path", "spool-path", "log-",
                 "output", "verbose",
             ],
-            "the agents set it"
+            "the agents set this option themselves"
         ),
     ]
 
@@ -42,7 +42,8 @@ public enum ExtraOption {
         let (name, value) = (Name.present(of: String(pair.1)), String(pair.2))
         if name.hasPrefix("no-") || name.hasPrefix("reset-") {
             throw BackupError(
-                "\(pair.1): give the option's name without no- or reset-, with the value n or an empty value")
+                "\(pair.1): the prefixes no- and reset- are not supported; write OPTION=n to turn an "
+                    + "option off, or OPTION= to reset it")
         }
         if name.hasPrefix("repo"), !name.hasPrefix("repo1-") {
             throw BackupError("\(pair.1): at most two repositories are supported; see --second-repository")
@@ -55,7 +56,8 @@ public enum ExtraOption {
         }
         if !isFromFile, !value.isEmpty, Name.secrets.contains(name) {
             throw BackupError(
-                "\(pair.1) is a secret, and every user can read a command line: use --option-file")
+                "\(pair.1) is a secret, and other users of this machine can see the command line: "
+                    + "use --option-file")
         }
         return BackupRepository.Option(name, value)
     }

@@ -36,9 +36,14 @@ public struct GapFilling: Sendable {
                 }
             }
             try Files.removeTree(directory)
-        } catch { Log.warning("WAL can't be copied from the other repository", [("error", "\(error)")]) }
+        } catch {
+            Log.warning(
+                "missing WAL can't be copied between the two backup repositories", [("error", "\(error)")])
+        }
         if count > 0 {
-            Log.notice("missing WAL is copied from the other repository", [("files", "\(count)")])
+            Log.notice(
+                "WAL that was missing in one backup repository was copied from the other",
+                [("files", "\(count)")])
         }
         return count > 0
     }

@@ -30,7 +30,8 @@ public struct RepositoryChange: Hashable, Codable, Sendable {
         next.certificateAuthority = certificateAuthority ?? next.certificateAuthority
         if !next.isS3 {
             guard self == withoutS3Flags else {
-                throw BackupError("the flags --s3-… need --repository s3://BUCKET/PREFIX, not a directory")
+                throw BackupError(
+                    "the --s3-… flags apply only to --repository s3://BUCKET/PREFIX, not a directory")
             }
             if present?.isS3 == true {
                 next.remove { $0.hasPrefix("repo1-s3-") || $0.hasPrefix("repo1-storage-") }

@@ -21,12 +21,15 @@ struct RepositoryDirectory {
         let own = [instance.dataDirectory, instance.runtimeDirectory, instance.walDirectory]
         if let directory = own.compactMap(\.self).first(where: isBelow) {
             throw BackupError(
-                "it is inside \(directory), whose contents the agent may delete: choose another location")
+                "the repository is inside \(directory), whose contents the agent may delete: "
+                    + "choose another location")
         }
         guard ChildProcess.ownEnvironment["MATRIARCH_UNITS"] == "separate" else { return }
         let advice = "choose a location such as /mnt/backups"
         if let directory = ["/tmp", "/var/tmp"].first(where: isBelow) {
-            throw BackupError("matriarchd.service has a \(directory) of its own (PrivateTmp): \(advice)")
+            throw BackupError(
+                "matriarchd.service uses a private \(directory) (systemd's PrivateTmp), which other "
+                    + "processes can't see: \(advice)")
         }
         if let directory = ["/usr", "/etc", "/boot"].first(where: isBelow), access(path, W_OK) != 0 {
             throw BackupError(
@@ -46,7 +49,7 @@ struct RepositoryDirectory {
     }
 
     func make() throws(BackupError) {
-        if Files.exists(path), !Files.isDirectory(path) { throw BackupError("it is not a directory") }
+        if Files.exists(path), !Files.isDirectory(path) { throw BackupError("the path is not a directory") }
         do {
             for part in chain where !Files.exists(part) { try Files.makeDirectory(part, mode: 0o750) }
         } catch {

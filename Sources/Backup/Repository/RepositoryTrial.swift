@@ -58,7 +58,10 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
         var outcome = Outcome()
         let bench = PgBackRest(instance, stanza: stanza, directory: "\(instance.runtimeDirectory)/\(stanza)")
         do {
-            defer { Self.tidy("remove the settings file of a repository test", bench.forget) }
+            defer {
+                Self.tidy(
+                    "remove the temporary settings file after testing the backup repository", bench.forget)
+            }
             try bench.write(policy)
             switch step {
             case .look: outcome = try look(bench)
@@ -113,14 +116,16 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
         let found = try bench.stanzas()
         if let other = found.first(where: { $0 != repository.stanza }) {
             throw foreign(
-                "(stanza \(other), and this cluster's is \(repository.stanza); two sites can share a "
+                "(found stanza \(other), expected \(repository.stanza); two sites can share a "
                     + "repository only if they have the same cluster_name)")
         }
         // On a stanza that exists this only compares.
         if found.contains(repository.stanza) { try create(repository.stanza, bench) }
         do { try create(stanza, bench) } catch {
             // A full disk takes the directories, and refuses their files.
-            Self.tidy("remove the stanza of a repository test") { try delete(stanza, bench) }
+            Self.tidy("remove the temporary pgBackRest stanza after testing the backup repository") {
+                try delete(stanza, bench)
+            }
             throw error
         }
     }
@@ -130,8 +135,8 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
             let advice =
                 !repository.isDirectory
                 ? "the S3 endpoint must route all members to the same server"
-                : "all data members must share the directory (NFS, for example); or use S3"
-            throw BackupError("it is not the same repository as on the primary: \(advice)")
+                : "share the directory between all data members, for example over NFS, or use S3"
+            throw BackupError("what this member sees is not the same repository as on the primary: \(advice)")
         }
         let file = "\(bench.directory)/\(SecureRandom.key().prefix(8)).trial"
         try Files.overwrite(file, Array(stanza.utf8))
@@ -159,8 +164,8 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
 
     private func foreign(_ detail: String) -> BackupError {
         BackupError(
-            "it holds the backups of another cluster \(detail): give each cluster a directory or "
-                + "prefix of its own"
+            "the repository holds the backups of another cluster \(detail): give each cluster a "
+                + "directory or prefix of its own"
         )
     }
 
@@ -175,7 +180,7 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
         do { try tool(for: name, bench).run(arguments, within: PgBackRest.briefLimit) } catch let error
             as BackupError where error.status == 28
         {
-            throw foreign("(the same name, but another system identifier or version of PostgreSQL)")
+            throw foreign("with the same name but a different system identifier or PostgreSQL version")
         }
     }
 

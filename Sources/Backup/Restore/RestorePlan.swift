@@ -81,12 +81,14 @@ public struct RestorePlan: Hashable, Sendable {
             damage =
                 BackupRecord.text(ofBroken: nearest.label)
                 + (sound == nil
-                    ? ", and no earlier backup reaches the target" : ", so \(backup) is restored instead")
+                    ? ", and no earlier backup can be restored to the target"
+                    : ", so \(backup) is restored instead")
         }
         guard nearest.hasErrors else { return }
         damage =
             "backup \(nearest.label) holds damaged pages that fail their checksum"
-            + (hasErrors ? ", and they are restored as they are" : ", so \(backup) is restored instead")
+            + (hasErrors
+                ? ", and these pages are restored as they are" : ", so \(backup) is restored instead")
     }
 
     /// An estimate: replay adds WAL and may add data.
@@ -112,7 +114,8 @@ private struct Chooser {
 
     func choice(for lsn: LSN) throws(BackupError) -> Choice {
         if let mark, lsn > mark.lsn, mark.lsn < last.to.lsn {
-            throw BackupError("\(lsn) is in the future: the primary has written up to \(mark.lsn)")
+            throw BackupError(
+                "LSN \(lsn) is in the future: the primary has written WAL only up to \(mark.lsn)")
         }
         if let choice = catalog.choice(forLSN: lsn) { return choice }
         let edges = catalog.spans.flatMap { [$0.from.lsn, $0.to.lsn] }

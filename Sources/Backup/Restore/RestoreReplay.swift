@@ -103,8 +103,8 @@ struct RestoreReplay {
         var order = CommitOrder(target: target, lastRestored: lastCommit ?? plan.consistentAt)
         do { try UnrestoredWAL(restore).read(into: &order, isWanted) } catch {
             return order.warning
-                ?? "the WAL after the target was not checked for commit timestamps that are out of "
-                + "order: \(error)"
+                ?? "could not check whether a wrong clock made the restore stop before its target "
+                + "time: \(error)"
         }
         return order.warning
     }
@@ -156,8 +156,8 @@ struct RestoreReplay {
         var isReached = log.hasStoppedAtTarget
         if case .endOfArchive(let end) = plan.goal { isReached = (read ?? .zero) >= end }
         if isReached, exit == nil { return }
-        var parts = ["the replay of WAL on backup \(plan.backup) did not reach \(plan.goal)"]
-        if isReached { parts = ["Postgres failed after the replay of WAL on backup \(plan.backup)"] }
+        var parts = ["the restore of backup \(plan.backup) failed: WAL replay did not reach \(plan.goal)"]
+        if isReached { parts = ["Postgres failed after it had replayed the WAL for backup \(plan.backup)"] }
         if let read { parts.append("WAL was read from the archive up to \(read)") }
         if let last = log.lastCommit { parts.append("the last replayed transaction is from \(last)") }
         parts += log.errors.isEmpty ? exit.map { ["Postgres ended with \($0)"] } ?? [] : log.errors

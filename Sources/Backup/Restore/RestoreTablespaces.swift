@@ -58,7 +58,8 @@ struct RestoreTablespaces {
         try Files.makeDirectories(location, mode: 0o700)
         for name in try versionDirectories(in: location) where try !Files.list("\(location)/\(name)").isEmpty
         {
-            throw BackupError("the new cluster has a tablespace in \(location), which holds data already")
+            throw BackupError(
+                "the new cluster needs \(location) for a tablespace, but that directory holds data already")
         }
         try Files.replaceLink(entry, to: location)
     }
@@ -94,7 +95,9 @@ struct RestoreTablespaces {
         let bytes = try pieces(count, at: start).flatMap {
             try Files.read($0.path, at: $0.offset, count: $0.count)
         }
-        guard bytes.count == count else { throw BackupError("the WAL segment of \(start) is too short") }
+        guard bytes.count == count else {
+            throw BackupError("the WAL segment that contains LSN \(start) is truncated")
+        }
         return bytes
     }
 
@@ -116,7 +119,8 @@ struct RestoreTablespaces {
         let wal = restore.instance.data("pg_wal")
         let number = WALNames.segment(position, timeline: 0, segmentBytes: segmentBytes).suffix(16)
         guard let name = try Files.list(wal).last(where: { $0.count == 24 && $0.hasSuffix(number) }) else {
-            throw BackupError("\(wal) has no segment with \(position), where a tablespace is created")
+            throw BackupError(
+                "the WAL segment with the CREATE TABLESPACE record at \(position) is missing from \(wal)")
         }
         let copy = "\(changed)/\(name)"
         if !Files.exists(copy) { try Files.copyDurably("\(wal)/\(name)", to: copy) }

@@ -51,7 +51,8 @@ struct RestoredSettings {
             guard let include = SettingInclude(line, in: file), include.kind != .optionalFile,
                 !Files.exists(include.path)
             else { return line }
-            notes.append("\(include.path) is not on this machine, so its settings are left out")
+            notes.append(
+                "the included file \(include.path) is not on this machine, so its settings are left out")
             return line.commentedOut
         }
         let libraries = Libraries(instance, path: try values()["dynamic_library_path"])
@@ -60,7 +61,8 @@ struct RestoredSettings {
             let missing = libraries.missing(in: line.value, of: name)
             if missing.isEmpty { return line }
             notes.append(
-                "\(name) leaves out \(missing.joined(separator: ", ")): not installed on this machine")
+                "libraries that are not installed on this machine were removed from \(name): "
+                    + missing.joined(separator: ", "))
             let kept = Libraries.names(in: line.value).filter { !missing.contains($0) }
             return SettingLine(name, kept.map { "\"\($0)\"" }.joined(separator: ","))
         }
@@ -73,7 +75,7 @@ struct RestoredSettings {
         }
         return notes
             + dropped.sorted().map {
-                "\($0) is reset to its default: Postgres refuses its value on this machine"
+                "\($0) was reset to its default, because Postgres rejects the restored value on this machine"
             }
     }
 
@@ -95,6 +97,8 @@ struct RestoredSettings {
         try rewrite { line, _ in line.name == name ? line.commentedOut : line }
         let line = SettingLine.text(of: [SettingLine(name, String(limit))])
         _ = try Files.append(instance.data(ClusterSettingsFile.name), line)
-        return ["\(name) is raised to \(limit), since \(count) transactions were prepared at that moment"]
+        return [
+            "\(name) was raised to \(limit), because the restored data has \(count) prepared transactions"
+        ]
     }
 }

@@ -51,7 +51,9 @@ public struct Verify: Sendable {
         do {
             try Restore.empty(directory)
             try Files.removeTree(directory)
-        } catch { Log.warning("the files of a restore test can't be removed", [("error", "\(error)")]) }
+        } catch {
+            Log.warning("the temporary files of a restore test can't be removed", [("error", "\(error)")])
+        }
     }
 
     /// Blocks, and lowers the priority of the calling thread for good.

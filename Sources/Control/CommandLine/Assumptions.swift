@@ -22,7 +22,7 @@ public struct Assumptions: Equatable, Sendable {
 
     static func oneMember(_ command: String) -> String {
         "name one member: matriarch \(command) NODE"
-            + (command == "restart" ? "; for all, use: matriarch restart --rolling" : "")
+            + (command == "restart" ? "; to restart all members, use: matriarch restart --rolling" : "")
     }
 }
 

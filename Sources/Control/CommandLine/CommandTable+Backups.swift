@@ -38,9 +38,9 @@ extension CommandTable {
                 flags, it shows the current settings.
 
                 With --repository s3://… and no --s3-key-file, the S3 keys are taken from the environment
-                variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Keys and options apply to each
-                repository that you name in the same command. If you name no repository, they apply to the
-                first one.
+                variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. S3 keys and pgBackRest options apply to
+                each repository that you name in the same command. If you name none, they apply to the first
+                of the cluster's repositories.
 
                 Keep the passphrase outside the cluster too: nothing can be restored without it.
                 """,
@@ -56,7 +56,8 @@ extension CommandTable {
                 CommandFlag(
                     .verifyEvery, "DURATION", help: "the time between restore tests, or off (initially 7d)"),
                 CommandFlag(
-                    .at, "HH:MM", help: "when daily and weekly backups start, in UTC (initially any time)"),
+                    .at, "HH:MM",
+                    help: "the time of day (UTC) for daily and weekly backups (initially any time)"),
                 CommandFlag(.keep, "DAYS", help: "how many days back a restore can go (initially 14)"),
                 CommandFlag(
                     .archiveTimeout, "DURATION",
@@ -65,7 +66,8 @@ extension CommandTable {
                     .off, help: "turn backups and WAL archiving off, and keep the repository's contents"),
                 CommandFlag(.dryRun, help: "test the repository and show what would be done"),
                 CommandFlag(
-                    .yes, help: "agree to replace your own archive_command, and to skip unreachable members"),
+                    .yes,
+                    help: "proceed even if this replaces your archive_command or skips unreachable members"),
             ],
             place: .agent),
         CommandEntry(
@@ -79,11 +81,11 @@ extension CommandTable {
             flags: [
                 CommandFlag(
                     .type, "TYPE",
-                    help: "full (default), diff (changes since the last full) or incr (since the last backup)"
+                    help: "the backup type: full (default), diff (differential) or incr (incremental)"
                 )
             ], place: .agent),
         CommandEntry(
-            id: .backupList, summary: "List the backups, and the times that can be restored.",
+            id: .backupList, summary: "List the backups, and the points in time that can be restored.",
             details: """
                 Reads the repository and compares the archived WAL with the cluster's timeline history. The
                 output also shows gaps in the WAL archive, the result of the last restore test, and when the
@@ -129,7 +131,7 @@ extension CommandTable {
                 CommandFlag(.latest, help: "restore up to the end of the archived WAL"),
                 CommandFlag(
                     .major, "N",
-                    help: "the PostgreSQL major version to restore, if the target exists in two versions"),
+                    help: "the PostgreSQL major version to restore, if backups of two versions match"),
                 CommandFlag(
                     .binDirectory, "DIR",
                     help: "the directory with the Postgres programs of the version to restore"),
@@ -137,7 +139,7 @@ extension CommandTable {
                 CommandFlag(.port, "N", help: "the copy's port on 127.0.0.1"),
                 CommandFlag(
                     .newCluster, help: "restore as the first member of a new cluster, instead of as a copy"),
-                from("the first, unless the second is healthier"),
+                from("first, or second if it is healthier"),
                 CommandFlag(.dryRun, help: "only show what would be restored"),
                 neverAsked,
             ] + repositoryFlags,

@@ -6,8 +6,9 @@ extension CommandTable {
                 The output has three parts. The first lists Matriarch's own cluster-wide settings, and the
                 second lists the Postgres settings that were set with `matriarch config set`. Members that use
                 a different value are shown next to the setting. The third part lists the Postgres settings
-                that automatic tuning covers, with their values on this member and the origin of each value;
-                --json omits this part. To see all other Postgres settings, run `show all` in psql.
+                that Matriarch tunes automatically. It shows each value on this member, and where the value
+                comes from. --json omits the third part. To see all other Postgres settings, run `show all` in
+                psql.
                 """,
             isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(
@@ -55,7 +56,8 @@ extension CommandTable {
         .superuser, help: "make the user a superuser, who may do anything in any database")
     /// Of `url` and `attach`.
     static let urlFormat = CommandFlag(
-        .format, "FORMAT", help: "the URL format: libpq (all members; the default), single (one host) or jdbc"
+        .format, "FORMAT",
+        help: "the URL format: libpq (default; lists all members), single (one host) or jdbc"
     )
     static let urlHost = CommandFlag(
         .host, "NAME", help: "put only this host in the URL: a DNS name, a virtual IP or a load balancer")
@@ -140,7 +142,7 @@ extension CommandTable {
                 For a session that comes through a proxy, Postgres sees only the proxy's address. This command
                 shows the client's own address, and the node through which the client connected.
 
-                In place of a node, `(direct)` means that the client connected to postgres_port, and
+                If no node is shown, `(direct)` means that the client connected to postgres_port, and
                 `(socket)` means that it used Postgres' own Unix socket. `(unknown)` means that a proxy did
                 not answer, or that the client is no longer connected to the proxy. The agents' own sessions
                 and replication connections are not listed.

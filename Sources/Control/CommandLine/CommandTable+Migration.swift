@@ -6,11 +6,11 @@ extension CommandTable {
                 A standby cluster replicates from a primary at another site, called its source. This command
                 stops that replication and promotes one member to primary.
 
-                Before you run it, demote the source or shut it down cleanly. The command is refused unless
-                the WAL that this cluster has received ends with that shutdown, this cluster's leader has
-                monitored the source ever since, and no host of the source may still accept writes. The
-                command prints the time of the shutdown. With --force, it shows what will be lost and asks for
-                confirmation.
+                First demote the source or shut it down cleanly. The command then checks three conditions, and
+                is refused if one is not met. The WAL that this cluster has received must end with the
+                source's shutdown. This cluster's leader must have monitored the source ever since. No host of
+                the source may still be accepting writes. The command prints the time of the shutdown. With
+                --force, it shows what will be lost and asks for confirmation.
 
                 You can also use this command to undo `matriarch cluster demote`, if the other site has not
                 been promoted.
@@ -18,17 +18,18 @@ extension CommandTable {
             flags: [
                 dryRun,
                 CommandFlag(
-                    .force, help: "promote even if the source is still running or commits may be lost"),
+                    .force, help: "promote even if the other site's primary still runs or commits may be lost"
+                ),
                 unasked,
             ], place: .leader),
         CommandEntry(
             id: .clusterDemote, summary: "Stop writes, and become a standby cluster of another site.",
             details: """
-                Makes this cluster replicate from another site, called its source. The leader first logs in to
-                the source, which must either be a standby of this cluster that has caught up, or have been
-                promoted already. The primary then shuts down, and no member of this cluster becomes primary
-                again, even after a reboot. If there are warnings, the command asks for confirmation when it
-                runs on a terminal.
+                Makes this cluster replicate from another site, called its source. The source must be a
+                caught-up standby of this cluster, or must have been promoted already. The command logs in to
+                the source to check this. This cluster's primary then shuts down, and no member of this
+                cluster becomes primary again, even after a reboot. If there are warnings, the command asks
+                for confirmation when it runs on a terminal.
 
                 Next, run `matriarch cluster promote` at the source. This cluster then follows the source, and
                 keeps its own data directories, access rules and settings. Writes that the source never
@@ -57,9 +58,9 @@ extension CommandTable {
                 the primary, after a rewind if necessary.
 
                 The Postgres settings are kept, including those in included files. The primary's pg_hba.conf
-                and pg_ident.conf become the cluster's access rules. The only change in the databases concerns
-                the roles that matriarchd needs. All checks run before anything is changed. If Postgres is
-                running, the command connects to it as a superuser; set PGUSER and PGPASSWORD if that login
+                and pg_ident.conf become the cluster's access rules. In the databases, nothing is changed
+                except the roles that matriarchd needs. All checks run before anything is changed. If Postgres
+                is running, the command connects to it as a superuser; set PGUSER and PGPASSWORD if that login
                 needs a password.
 
                 DIRECTORY may also be a crash-consistent copy of any member's data, such as a volume snapshot.
@@ -111,8 +112,8 @@ extension CommandTable {
                 afterwards. To return to Matriarch, use `matriarch adopt`.
 
                 If matriarchd is not running on this node, the command converts only this node. A standby
-                remains a standby. The node that was last the primary is converted only if no other member's
-                agent answers.
+                remains a standby. If this node was the last primary, it is converted only if no other
+                member's agent answers.
                 """,
             flags: [dryRun, unasked], place: .leader),
     ]
@@ -130,18 +131,19 @@ extension CommandTable {
                 these steps are complete, the cluster continues on the old version. Once you have confirmed,
                 interrupting the command does not stop the upgrade; use `matriarch upgrade cancel` for that.
 
-                If the cluster has two standbys that could be promoted, one standby keeps the old version's
-                data, so that you can roll back, until you run `matriarch upgrade finish`.
+                If the cluster has two standbys that could be promoted, one of them keeps the old version's
+                data. You can then roll back until you run `matriarch upgrade finish`.
 
-                In a standby cluster, run the command after the source has been upgraded. The standby cluster
-                then clones its source again.
+                In a standby cluster, run the command after the site that it replicates from has been
+                upgraded. The standby cluster then clones that site's data again.
                 """,
             flags: [
                 CommandFlag(.to, "MAJOR", help: "the new major version, such as 18"),
                 CommandFlag(
                     .binDirectory, "DIR",
-                    help: "the new version's programs on every member (default: next to the current ones)"),
-                CommandFlag(.dryRun, help: "run the checks and the trial upgrade, and change nothing"),
+                    help: "the new version's bin directory on all members (default: beside the current one)"),
+                CommandFlag(
+                    .dryRun, help: "only run the checks, including pg_upgrade on a copy of the schema"),
                 unasked,
             ],
             place: .agent),

@@ -49,9 +49,10 @@ extension CommandTable {
                 CommandFlag(.user, "ROLE", help: "the role that logs in"),
                 CommandFlag(
                     .database, "NAME",
-                    help: "the database to connect to; give replication for physical replication"),
+                    help: "the database to connect to, or the word replication for physical replication"),
                 CommandFlag(
-                    .address, "ADDRESS", help: "the client's IP address; give local for Postgres' Unix socket"
+                    .address, "ADDRESS",
+                    help: "the client's IP address, or the word local for Postgres' Unix socket"
                 ),
                 CommandFlag(.tls, help: "assume that the client uses TLS"),
             ],
@@ -70,10 +71,10 @@ extension CommandTable {
             id: .certificateAuthority,
             summary: "Print the cluster's CA certificate, which clients use as sslrootcert.",
             details: """
-                Prints the certificate of the certificate authority (CA) that is built into the agents. With
-                it, clients can use sslmode=verify-full through every node. The certificate is the same on all
-                nodes, and changes only when you run `matriarch secret rotate`. The command is refused while
-                the setting tls is off.
+                Prints the certificate of Matriarch's built-in certificate authority (CA). With this
+                certificate, clients can connect to any node with sslmode=verify-full. The certificate is the
+                same on all nodes, and changes only when you run `matriarch secret rotate`. The command is
+                refused while the setting tls is off.
                 """,
             isReadOnly: true, place: .agent, exits: retryExits)
     ]
@@ -87,9 +88,9 @@ extension CommandTable {
                 Also replaces the agents' built-in certificate authority. Writes and open sessions are not
                 interrupted. Each agent writes the new secret to its cluster_secret_file.
 
-                A member that is unreachable gets the new secret when it returns. Until then, the cluster
-                still accepts the old secret from a node with that member's name. If the member will not
-                return, remove it with `matriarch member remove`.
+                A member that is unreachable gets the new secret when it returns. Until then, the old secret
+                remains valid for any node that uses that member's name. If the member will not return, remove
+                it with `matriarch member remove`.
                 """,
             flags: rotationFlags, place: .leader),
         CommandEntry(

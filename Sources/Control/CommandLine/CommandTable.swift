@@ -115,13 +115,15 @@ public enum CommandTable {
         CommandEntry(
             id: .status, summary: "Show the cluster and its members.",
             details: """
-                Shows the primary, its lease and the synchronous standbys, followed by one line for each
-                member. With NODE, shows only that member, in full detail.
+                Shows the primary, its lease (its time-limited permission to accept writes) and the
+                synchronous standbys. One line for each member follows. With NODE, shows only that member, in
+                full detail.
 
                 With --check, the cluster counts as healthy when every member is reachable, is in the state
                 `started`, is working in its role, and passes its readiness checks. The members run those
                 checks again for this command; `matriarch checks` lists them. --check ignores replication lag,
-                a pause, the number of voters, the machine check (vm) and unreachable proxy members.
+                `matriarch pause`, the number of voters, the health check of the machine (vm) and unreachable
+                proxy members.
                 """,
             operand: CommandOperand(.node, required: false),
             flags: [
@@ -143,8 +145,8 @@ public enum CommandTable {
             details: """
                 Shows the result of each check and how long ago it ran. There are checks of Postgres (pg), of
                 the machine (vm) and of the member's role. There are also readiness checks, which test whether
-                the member has what it would need as primary and as standby. With NODE, shows only that
-                member. The command exits with 1 if a check fails.
+                the member could work both as primary and as standby. With NODE, shows only that member. The
+                command exits with 1 if a check fails.
                 """,
             operand: CommandOperand(.node, required: false),
             flags: [CommandFlag(.now, help: "run the readiness checks again before listing them")],
@@ -176,7 +178,8 @@ public enum CommandTable {
                 CommandFlag(.region, "REGION", help: "the same as `matriarch region move REGION`"),
                 at,
                 CommandFlag(
-                    .abort, help: "cancel a scheduled switchover, or one that does not yet hold clients"
+                    .abort,
+                    help: "cancel a switchover that is scheduled, or that has not yet paused the clients"
                 ),
                 dryRun, CommandFlag(.force, help: "promote a standby even if commits may be lost"), yes,
                 noWait,
@@ -190,8 +193,9 @@ public enum CommandTable {
                 and asks for confirmation. If a lost node comes back later, it joins as a new member.
 
                 Never use this command during a network partition, when the other members may still be
-                running. That causes a split brain, with two primaries. Whatever the other side writes until
-                it learns of the new primary is set aside, and is missing from the cluster's data.
+                running. That causes a split brain, with two primaries. The old primary may keep accepting
+                writes until it learns of the new one. Those writes are set aside, and are missing from the
+                cluster's data.
                 """,
             flags: [
                 CommandFlag(.region, "REGION", help: "the new primary region (default: the current one)"),
@@ -241,7 +245,7 @@ public enum CommandTable {
                 A voter takes part in electing the leader, and only a voter can be the primary. New members of
                 the primary region become voters automatically, so you need this command only to undo
                 `matriarch member demote-voter`. Matriarch keeps the number of voters odd, because an even
-                number tolerates no more failures than the odd number below it.
+                number adds no safety: four voters tolerate one failure, just as three do.
                 """,
             operand: CommandOperand(.node), flags: [noWait], place: .leader),
         CommandEntry(
@@ -284,10 +288,10 @@ public enum CommandTable {
             id: .pause, summary: "Suspend automatic failover until `matriarch resume`.",
             details: """
                 Puts the cluster into maintenance mode. Matriarch then performs no automatic failover or
-                switchover, and makes no member a new voter. Standbys continue to stream.
+                switchover, and adds no new voters. Standbys continue to stream.
 
-                Fencing still applies during a pause: a primary that loses contact with a majority of the
-                voters is stopped, and starts again when the majority is back.
+                Protection against split brain (fencing) stays active during a pause: a primary that loses
+                contact with a majority of the voters is stopped, and starts again when the majority is back.
                 """,
             flags: [
                 CommandFlag(
@@ -334,15 +338,16 @@ public enum CommandTable {
             id: .events, summary: "Show the history of the cluster, merged from all members.",
             details: """
                 Each failover is shown as one entry, with its cause and the duration of each phase. Every
-                member stores its newest events, and keeps them across restarts. To see the events of a member
-                that was removed, run the command on that node.
+                member stores its newest events, and keeps them across restarts. To see the events of a
+                removed member, run the command on that member's machine.
                 """,
             flags: [
                 CommandFlag(.all, help: "show all events, including each step of a successful failover"),
                 CommandFlag(.follow, help: "keep printing new events, until interrupted"),
                 CommandFlag(
-                    .since, "TIME", help: "show only events since TIME: 2h (ago), or 2026-11-21T02:00 (UTC)"),
-                CommandFlag(.node, "NODE", help: "show only the events that this member recorded"),
+                    .since, "TIME",
+                    help: "show only events since TIME: 2h (two hours ago) or 2026-11-21T02:00 (UTC)"),
+                CommandFlag(.node, "NODE", help: "show only the events that NODE recorded"),
             ],
             isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(
@@ -377,14 +382,17 @@ public enum CommandTable {
     /// its own, so that an agent without dry runs can never take it for the change.
     static let requests = [
         CommandEntry(
-            id: .memberPreview, summary: "Say what a change of the members would do.",
+            id: .memberPreview, summary: "Internal: preview the removal of a member or of its vote.",
             details: "",
             operand: CommandOperand(.node),
-            flags: [CommandFlag(.command, "NAME", help: "member remove, or member demote-voter")],
+            flags: [
+                CommandFlag(
+                    .command, "NAME", help: "the command to preview: member remove or member demote-voter")
+            ],
             isReadOnly: true, place: .agent),
         CommandEntry(
-            id: .accountRequest, summary: "Have the primary's agent work on roles or databases.",
-            details: "", flags: [CommandFlag(.matter, "JSON", help: "what to do")],
+            id: .accountRequest, summary: "Internal: ask the primary's agent to manage roles or databases.",
+            details: "", flags: [CommandFlag(.matter, "JSON", help: "the request, as JSON")],
             place: .agent),
     ]
 
