@@ -101,7 +101,8 @@ final class StatusQuery {
             // An old session may have been ended by somebody: only a new one tells.
             if isOld, let report = try? ask(postmaster) { return remember(report) }
             if let error = error as? PostgresError { return unanswered(error, postmaster) }
-            answerWarning.log("the result of the status query can't be parsed", [("error", "\(error)")])
+            answerWarning.log(
+                "the agent can't parse Postgres's answer to its status query", [("error", "\(error)")])
             return remember(running(.starting, postmaster))
         }
     }
@@ -114,7 +115,9 @@ final class StatusQuery {
         do { try session.checkpoint(until: .after(Self.budget)) } catch {
             fields = [("error", "\(error)")]
         }
-        filesWarning.log("the control file is damaged, so a checkpoint is made to rewrite it", fields)
+        filesWarning.log(
+            "the control file (pg_control) is damaged, so the agent requested a checkpoint to rewrite it",
+            fields)
     }
 
     /// Reuses the postmaster of the last query while that process lives. No other can start in its directory,
@@ -321,7 +324,7 @@ final class StatusQuery {
                 ? pause.follow(postmaster, seemsPaused: seemsPaused, session, until: deadline)
                 : pause.forget()
         } catch {
-            pauseWarning.log("a pause of WAL replay can't be recorded", [("error", "\(error)")])
+            pauseWarning.log("the agent can't record whether WAL replay is paused", [("error", "\(error)")])
         }
         return seemsPaused || pause.isMarked
     }

@@ -136,7 +136,8 @@ package struct OperatorTLS {
             throw Failure("\(name) '\(path)' must be a regular file, with no line break in its name")
         }
         do { return try Self.text(of: path) } catch {
-            throw Failure("\(name) '\(path)': \(error.reason): \(OwnUser.name) must be able to read it")
+            throw Failure(
+                "\(name) '\(path)': \(error.reason). The user \(OwnUser.name) must be able to read it")
         }
     }
 

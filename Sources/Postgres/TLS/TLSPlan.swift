@@ -88,7 +88,7 @@ extension PostgresInstance {
     /// The operator's TLS files that Postgres does not use. This call reads files.
     public var tlsFindings: [Finding] {
         guard let stage = TLSFiles(self).state?.stage else { return [] }
-        let remedy = "repair the file or the setting, then: select pg_reload_conf()"
+        let remedy = "repair the TLS file or its setting, then run: select pg_reload_conf()"
         do {
             return try TLSPlan(stage, OperatorTLS(self), self, isRunning: true).failures.map {
                 Finding(.warning, "certificate", $0, remedy: remedy)

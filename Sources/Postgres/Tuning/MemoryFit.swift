@@ -31,7 +31,7 @@ package struct MemoryFit {
         {
             try leaveOut(["huge_pages"])
             try override("huge_pages", "try")
-            notes.append("huge_pages is set to try, because this machine has too few huge pages")
+            notes.append("huge_pages was set to 'try', because this machine has too few huge pages")
         }
         return notes
     }

@@ -20,7 +20,10 @@ public struct CatalogArchivePiece: Codable, Sendable {
         let files = UpgradeFiles(instance: instance)
         guard let stage = try files.record()?.stage, stage.id == upgrade, stage.system != nil,
             try Files.list(files.catalogArchive).contains(name)
-        else { throw PostgresError.refused("reading \(name)", "the upgrade's files are gone") }
+        else {
+            throw PostgresError.refused(
+                "reading \(name)", "the files of this major upgrade no longer exist on the member")
+        }
         return try Files.read("\(files.catalogArchive)/\(name)", at: offset, count: Self.bytes)
     }
 }
@@ -140,7 +143,7 @@ struct CatalogArchive {
         guard control.state == .shutDownInRecovery, heading == Self.heading(control) else {
             throw Impossible(
                 "this standby was not shut down at the same WAL position as the primary "
-                    + "(\(Self.heading(control)), not \(heading))"
+                    + "(standby: \(Self.heading(control)); primary: \(heading))"
             )
         }
         let places = try places()

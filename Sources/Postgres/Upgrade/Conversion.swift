@@ -90,13 +90,14 @@ struct Conversion {
             if try files.record(of: plan)?.stage.step == .converted { return }
             throw PostgresError.refused(
                 doing,
-                "\(files.place.directory) is not in the state that the preparation of the upgrade left it in")
+                "\(files.place.directory) does not contain the prepared upgrade that this step needs")
         }
         try context.requireStopped(doing)
         // A clean stop ends the last segment and runs the archiver once more.
         if Files.exists(files.archiveMarker), let name = try ArchiveMarks(context.wal).ready().first {
             throw PostgresError.refused(
-                "the WAL from \(name) on is not archived", "fix WAL archiving, then run the upgrade again")
+                "the WAL starting at \(name) is not archived", "fix WAL archiving, then run the upgrade again"
+            )
         }
         let control = try ControlData.read(instance)
         let new = try newCluster(record, as: Files.readText(roleFile))

@@ -94,8 +94,10 @@ struct MissingFeatures {
     func origins(after old: PostgresVersion) throws -> [Finding] {
         let (setting, count) = ("max_active_replication_origins", source.subscriptions)
         guard let limit = try value(of: setting).flatMap({ Int($0) }), count > limit else { return [] }
-        let text = "\(name) will start with \(setting) = \(limit), and there are \(count) subscriptions"
-        let raise = "raise \(setting) with `matriarch config set` after the upgrade, and restart"
+        let text =
+            "\(name) will start with \(setting) = \(limit), which is too low for the \(count) "
+            + "subscriptions"
+        let raise = "raise \(setting) with `matriarch config set` after the upgrade, and restart Postgres"
         guard old.has(.upgradeKeepsLogicalReplication) else {
             return [Finding(.warning, "subscriptions", text, remedy: raise)]
         }
@@ -115,7 +117,7 @@ struct MissingFeatures {
             Finding(
                 .warning, "settings",
                 "\(place) sets \(setting), but in \(name) the same value allows only half as many locks",
-                remedy: "double the value, and restart before the upgrade")
+                remedy: "before the upgrade, double \(setting) and restart Postgres")
         ]
     }
 

@@ -115,7 +115,8 @@ public struct UpgradeCheck: Sendable {
         let present = instance.version.major
         guard major > present else {
             throw PostgresError.refused(
-                "--to \(major)", "the data is already at PostgreSQL \(present): name a later version")
+                "--to \(major)",
+                "the data is already at PostgreSQL \(present): specify a later version to upgrade to")
         }
         var new = instance
         let programs = PostgresPrograms(major: major, directory: directory)

@@ -36,7 +36,8 @@ struct UpgradeFiles {
         else {
             throw PostgresError.refused(
                 "reading \(recordFile)",
-                "the file is damaged. Its directory may hold the only upgraded data, so keep it. If another "
+                "the file is damaged. Do not delete its directory, which may hold the only copy of "
+                    + "the upgraded data. If another "
                     + "member is the primary, move the directory aside, then run `matriarch reinit`")
         }
         var stage = UpgradeStage(id: lines[0], major: major, step: step, system: UInt64(lines[3]))
@@ -80,7 +81,8 @@ struct UpgradeFiles {
         }
         let previous = PreviousData(instance: instance)
         if DamageRecord.of(instance).isCloneUnchecked {
-            try previous.keep(because: "the pages of the clone were not checked before a major upgrade")
+            try previous.keep(
+                because: "a major upgrade began before the newly cloned data was checked for damaged pages")
         }
         try previous.remove(version: DataDirectory.version(instance))
         // The leftovers of an upgrade are removed by their version, so another server's must not be there.

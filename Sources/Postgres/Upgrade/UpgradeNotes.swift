@@ -46,8 +46,8 @@ struct UpgradeNotes {
         let beginning = (try? Files.read(path, at: 0, count: 800)).map { String(decoding: $0, as: UTF8.self) }
         return RemainingWork(
             .upgradeWarnings,
-            "the major upgrade has left something to check: "
+            "the major upgrade left warnings that you should check: "
                 + (beginning ?? "").split(separator: "\n").joined(separator: " "),
-            remedy: "read \(path) on that member, and remove the file when you have dealt with all of it")
+            remedy: "read \(path) on that member, and remove the file when you have dealt with every warning")
     }
 }

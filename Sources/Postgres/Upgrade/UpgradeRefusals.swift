@@ -12,8 +12,8 @@ struct UpgradeRefusals {
             "select gid from pg_prepared_xacts",
             .alarm, "transactions", "pg_upgrade refuses prepared transactions",
             remedy:
-                "let their transaction manager finish them; do it by hand only if you know what the other "
-                + "participants did")
+                "let the transaction manager finish these prepared transactions. Commit or roll them "
+                + "back by hand only if you know what the other participants did")
         let closed = try found(
             """
             select datname from pg_database
@@ -45,7 +45,7 @@ struct UpgradeRefusals {
             where slot_type = 'physical' and not temporary and not starts_with(slot_name, 'matriarch_')
             """,
             .warning, "slots", "pg_upgrade does not preserve physical replication slots",
-            remedy: "create them again afterwards; their consumers then need a new base backup")
+            remedy: "create these slots again after the upgrade; their consumers then need a new base backup")
         return defaults + slots
     }
 
@@ -56,7 +56,8 @@ struct UpgradeRefusals {
                 .warning, "slots",
                 "pg_upgrade fails if a logical slot has unconsumed changes when Postgres stops, and "
                     + "these slots have no connected consumer",
-                remedy: "connect their consumers; drop a slot only if its consumer is gone for good")
+                remedy: "connect the consumers of these slots; drop a slot only if its consumer is gone for "
+                    + "good")
         }
         let subscriptions = try found(
             "select subname from pg_subscription",

@@ -55,7 +55,8 @@ struct UpgradeRehearsal {
             .filter { $0 != "role \"\(source.firstRole)\" already exists" }
         guard let first = errors.first else { return [] }
         let text =
-            "the upgrade rehearsal lacks a part of the schema: \(errors.count) statements failed; the first "
+            "the upgrade was tested on an incomplete copy of the schema: \(errors.count) statements "
+            + "failed; the first "
             + "error was: \(first)"
         return [Finding(.warning, "rehearsal", text)]
     }

@@ -46,14 +46,14 @@ struct VersionChange {
         text:
             "Citus would lose its metadata. Citus needs extra steps on all its nodes before and after "
             + "pg_upgrade, and Matriarch does not run those steps",
-        remedy: "release the cluster with `matriarch release`, upgrade it as the manual of Citus says, and "
-            + "adopt it again",
+        remedy: "take the cluster out of Matriarch's control with `matriarch release`, upgrade it as the "
+            + "Citus manual describes, then adopt it again",
         question: "select extname from pg_extension where extname = 'citus'")
 
     private static let foreignStatistics = VersionChange(
         scope: .database, applies: { $1 < 18 }, subject: "statistics",
         text: "these foreign tables lose their statistics, and nothing gathers them again automatically",
-        remedy: "run ANALYZE on them after the upgrade",
+        remedy: "run ANALYZE on these foreign tables after the upgrade",
         question: """
             select oid::regclass from pg_class
             where relkind = 'f' and exists (select from pg_statistic where starelid = pg_class.oid)
@@ -73,7 +73,8 @@ struct VersionChange {
         text:
             "from PostgreSQL 16 on, nothing is archived while archive_command is set together with "
             + "archive_library",
-        remedy: "remove archive_command, which has no effect now",
+        remedy: "remove archive_command before the upgrade; the current version ignores it, because "
+            + "archive_library is set",
         question: """
             select current_setting('archive_library', true)
             where current_setting('archive_mode') <> 'off' and current_setting('archive_command') <> ''
@@ -84,8 +85,7 @@ struct VersionChange {
         scope: .server, applies: since(16), subject: "roles",
         text: "from PostgreSQL 16 on, CREATEROLE no longer lets these roles change the existing roles",
         remedy:
-            "if they need to change other roles, grant the other roles to them WITH ADMIN OPTION after "
-            + "the upgrade",
+            "after the upgrade, grant each of these roles the roles that it must manage, WITH ADMIN OPTION",
         question: "select rolname from pg_roles where rolcreaterole and not rolsuper")
 
     private static let searchPaths = VersionChange(
@@ -94,7 +94,8 @@ struct VersionChange {
             "from PostgreSQL 17 on, ANALYZE, REINDEX and REFRESH fail if a function of an index or "
             + "materialized view uses names without a schema. Check these functions",
         remedy:
-            "schema-qualify such names, or set the function's search path with ALTER FUNCTION … SET "
+            "schema-qualify the names that these functions use, or set the function's search path "
+            + "with ALTER FUNCTION … SET "
             + "search_path",
         question: """
             select distinct p.oid::regprocedure
@@ -142,6 +143,6 @@ struct VersionChange {
     private static let lineBreaks = VersionChange(
         scope: .server, applies: since(19), severity: .alarm, subject: "tablespaces",
         text: "pg_upgrade refuses tablespaces with a line break in their names",
-        remedy: "rename them with ALTER TABLESPACE",
+        remedy: "rename these tablespaces with ALTER TABLESPACE",
         question: #"select to_json(spcname) from pg_tablespace where spcname ~ '[\r\n]'"#)
 }

@@ -37,7 +37,7 @@ package struct ClosedStandby {
         let end = control.minimumRecovery
         let wal = WALDirectory(instance.dataDirectory)
         guard control.state == .shutDownInRecovery, end.lsn.bytes > 0 else {
-            throw Self.unsure("the standby was not shut down in recovery")
+            throw Self.unsure("pg_control does not show a clean shutdown of the standby")
         }
         guard wal.holds(before: end, segmentBytes: control.segmentBytes) else {
             throw Self.unsure("the standby lacks WAL up to its minimum recovery point \(end)")
@@ -62,7 +62,9 @@ package struct ClosedStandby {
     }
 
     private static func unsure(_ why: String) -> PostgresError {
-        .refused("finding the end of the WAL", "there may be more WAL to replay: \(why)")
+        .refused(
+            "can't determine where the stopped standby's WAL ends",
+            "there may be more WAL to replay, because \(why)")
     }
 }
 

@@ -20,12 +20,16 @@ struct DivergedWAL {
     /// - Returns: what was done, as a message for the operator.
     func save(_ divergence: Divergence, of member: MemberID) throws -> String {
         let names = try segments(of: divergence)
-        guard !names.isEmpty else { return "none of the diverged WAL is left to save: \(divergence)" }
+        guard !names.isEmpty else {
+            return
+                "the diverged WAL was not saved, because its files are no longer in pg_wal: \(divergence)"
+        }
         let target = "\(directory)/\(Self.name(divergence))"
-        if Files.exists(target) { return "the diverged WAL is in \(target) already" }
+        if Files.exists(target) { return "the diverged WAL has already been saved in \(target)" }
         if changesNoData(divergence, in: names) {
             return
-                "\(member) lost no data: the last WAL that it wrote changed no data, and was not saved"
+                "\(member) lost no data: its diverged WAL contained no data changes, so that WAL was "
+                + "not saved"
         }
         let kept = Array(names.prefix(Int(Divergence.keptBytes / segmentBytes)))
         let bytes = UInt64(kept.count) * segmentBytes

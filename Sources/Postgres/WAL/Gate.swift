@@ -58,7 +58,8 @@ package struct Gate {
         if let line = lines.first(where: { $0.contains(where: \.isNewline) }) {
             let key = line.prefix { $0 != "=" }
             throw PostgresError.refused(
-                "configuring replication", "the upstream's \(key) contains a line break")
+                "configuring replication",
+                "the connection parameter \(key) for the upstream server contains a line break")
         }
         try ClientTLS(instance).install(for: upstream)
         // From now on the WAL may grow.

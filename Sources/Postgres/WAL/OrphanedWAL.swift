@@ -30,9 +30,9 @@ struct OrphanedWAL {
         try Files.renameDurably(partial, to: kept)
         let owner =
             users.isEmpty
-            ? "a former data directory: link its pg_wal there before you start Postgres on it, or "
-                + "delete both directories"
-            : "\(users.joined(separator: ", ")), whose pg_wal links there"
+            ? "a former data directory. Before you start Postgres on that data directory, make its "
+                + "pg_wal a link to \(kept). If you no longer need that data, delete both directories"
+            : "\(users.joined(separator: ", ")), whose pg_wal was linked to this new location"
         return "\(kept) now holds the WAL of \(owner)"
     }
 

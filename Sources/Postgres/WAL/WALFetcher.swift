@@ -62,7 +62,10 @@ struct WALFetcher {
             do {
                 let bytes = try read(name, from: source)
                 guard UInt64(bytes.count) == segmentBytes, begins(name, bytes) else {
-                    return (count, .refused(name, "the fetched file is not the expected WAL segment"))
+                    return (
+                        count,
+                        .refused(name, "the file fetched from another member is not the expected WAL segment")
+                    )
                 }
                 try Files.replaceDurably("\(wal.path)/\(name)", bytes)
             } catch let error as PostgresError { return (count, error) }

@@ -41,13 +41,14 @@ struct WALStorage {
         while !Files.exists(nearest), nearest != "/" { nearest = Files.directory(of: nearest) }
         guard Files.isDirectory(nearest) else {
             throw refusal(
-                "can't be used, \(nearest) is not a directory", "set it to a directory, or mount its disk")
+                "can't be used, because \(nearest) is not a directory",
+                "set wal_directory to a directory, or mount the WAL disk")
         }
         guard access(nearest, R_OK | W_OK | X_OK) == 0 else {
             let user = OwnUser.name
             throw refusal(
-                "can't be used, \(user) must be able to write in \(nearest)",
-                "mount its disk, then: install -d -o \(user) -m 700 \(path)")
+                "can't be used, because the user \(user) must be able to write in \(nearest)",
+                "mount the WAL disk, then run: install -d -o \(user) -m 700 \(path)")
         }
         if Files.exists(path + "/PG_VERSION") || Files.isSame(path, instance.dataDirectory) {
             throw refusal("is a data directory", "choose a separate directory")

@@ -47,7 +47,10 @@ struct ClientClasses: Equatable {
             let words = line.split(separator: " ")
             guard words.count == 2, let range = AddressRange(words[0]),
                 let alias = SocketAddress(host: String(words[1]), port: 0), alias.isAlias
-            else { throw Failure("line \(index + 1) is not a network and an alias in 127.128.0.0/9") }
+            else {
+                throw Failure(
+                    "line \(index + 1) must contain a network, followed by an alias address in 127.128.0.0/9")
+            }
             networks.append(Network(range: range, alias: alias.octets))
         }
         self.networks = networks.sorted { $0.range.prefix > $1.range.prefix }

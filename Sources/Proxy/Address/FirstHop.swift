@@ -23,13 +23,15 @@ struct Introduction {
 extension Session {
     func connect(keepingAddressBy route: ProxyRoute) {
         guard let settings = worker.hopSettings, let member = route.member else {
-            return connectFailed("the agent has not sent the key that proxies use to authenticate each other")
+            return connectFailed(
+                "this proxy has not yet received from its agent the key that proxies use to "
+                    + "authenticate each other")
         }
         if member == settings.node { return connectFromAlias(to: route.target.address) }
         guard let proxy = route.proxy else {
             return connectFailed(
-                "the proxy of \(member) is turned off, but the access rules need it to pass on "
-                    + "the client's IP address")
+                "the proxy of \(member) is turned off. The access rules (pg_hba.conf) depend on the "
+                    + "client's IP address, and only that proxy can pass the address on to Postgres")
         }
         guard let peer else { return end() }
         if isReplicationRole { return refuse(.replication) }
@@ -101,7 +103,9 @@ extension Session {
         guard nonce.count == HopRequest.nonceLength else { return }
         guard let header = introduction.header.bytes(nonce: nonce, keys: worker.hopSettings?.keys ?? [])
         else {
-            return connectFailed("the header for the other proxy can't be signed with \(MessageCode.library)")
+            return connectFailed(
+                "this proxy can't authenticate to the proxy on the other node: signing with "
+                    + "\(MessageCode.library) failed")
         }
         // The first packet alone starts nothing, so it may go to another server later.
         let packet = received.prefix(min(packetLength, StartupPacket.limit))

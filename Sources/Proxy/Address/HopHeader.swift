@@ -66,7 +66,9 @@ struct HopHeader: Equatable {
         let isSigned = stride(from: textEnd, to: length, by: MessageCode.length).contains { start in
             expected.contains { MessageCode.matches($0, Array(bytes[start..<start + MessageCode.length])) }
         }
-        guard isSigned else { return .invalid("the header is not signed with this cluster's key") }
+        guard isSigned else {
+            return .invalid("the connecting proxy's header is not signed with this cluster's key")
+        }
         guard let header = HopHeader(Fields(String(decoding: bytes[3..<textEnd], as: UTF8.self))) else {
             return .invalid("the header is malformed")
         }

@@ -49,7 +49,8 @@ extension Session {
         guard !received.isEmpty else { return }
         guard let settings = worker.hopSettings else {
             return decline(
-                "its agent has not reported any access rules that depend on the client's IP address")
+                "its agent has not told it to accept clients from other proxies (needed for access "
+                    + "rules that depend on the client's IP address)")
         }
         switch HopHeader.parse(received, nonce: nonce, keys: settings.keys) {
         case .incomplete: worker.noteUnfinished(self)
@@ -81,10 +82,14 @@ extension Session {
         }
         guard let route = worker.primaryRoute, route.target.epoch == arrival.epoch,
             route.member == worker.hopSettings?.node
-        else { return decline("its Postgres is not the writable primary of epoch \(arrival.epoch)") }
+        else {
+            return decline(
+                "its Postgres is not the writable primary that the forwarding proxy expects "
+                    + "(epoch \(arrival.epoch))")
+        }
         // During a drain the first proxy brings only what may be a cancel, and sessions that it has parked.
         guard !route.validUntil.isPast || worker.keeper.isHolding else {
-            return decline("its Postgres takes no new clients now")
+            return decline("its Postgres is not accepting new clients at the moment")
         }
         target = route.target
         connectFromAlias(to: route.target.address)

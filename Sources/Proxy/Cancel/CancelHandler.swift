@@ -102,8 +102,8 @@ final class CancelHandler: @unchecked Sendable {
 
     func complainOfEncryptedCancel() {
         encryptedWarning.log(
-            "a TLS connection was closed: it may carry a cancel request, "
-                + "which cannot be forwarded safely now")
+            "the proxy closed a new TLS connection, because it might be an encrypted query cancel "
+                + "request, which cannot be forwarded safely at the moment")
     }
 
     // MARK: The way of a cancel in the clear
@@ -117,7 +117,8 @@ final class CancelHandler: @unchecked Sendable {
                     ServerConnection(server: cancel.primary.address, client: client), cancel, workers[...])
             case .client(nil): cancel.worker.decide(cancel.session, .nowhere)
             default:
-                warning.log("a cancel request was dropped: its session could not be identified")
+                warning.log(
+                    "a client's request to cancel a query was dropped: its session could not be identified")
                 cancel.worker.decide(cancel.session, .nowhere)
             }
         }

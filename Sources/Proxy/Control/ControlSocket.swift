@@ -98,9 +98,11 @@ final class ControlSocket {
             let peer = try Sockets.peerCredentials(fd)
             if peer.uid != 0, peer.uid != getuid() {
                 Log.warning(
-                    "a control connection from another user was refused",
+                    "a connection to the proxy's control socket was refused: it came from another "
+                        + "system user",
                     [("uid", "\(peer.uid)"), ("pid", "\(peer.pid)")])
-                send(.refused("only the user of the proxy and root may use the control socket"), to: fd)
+                send(
+                    .refused("only root and the user that runs the proxy may use the control socket"), to: fd)
                 close(fd)
                 return
             }
@@ -154,10 +156,15 @@ final class ControlSocket {
         case .askClients(let start): sendClients(from: start, to: fd)
         case .order(let order): take(order, from: fd)
         case .directive, .readDirective, .hop:
-            send(.refused("another agent controls the proxy, or this agent has not sent its hello"), to: fd)
+            send(
+                .refused(
+                    "another agent controls the proxy, or this agent has not registered with the proxy yet"),
+                to: fd)
         case .answer(let id, let answer) where fd == agent: questions.removeValue(forKey: id)?(answer)
         case .welcome, .refused, .ignored, .state, .clients, .tally, .ask, .answer:
-            send(.refused("received a reply to a request that the proxy did not send"), to: fd)
+            send(
+                .refused("internal error: the proxy received a reply to a request that it did not send"),
+                to: fd)
         }
     }
 
@@ -194,7 +201,8 @@ final class ControlSocket {
         if book.directive != before { delegate.take(book.directive, for: .writes) }
         send(.welcome, to: fd)
         Log.notice(
-            "an agent has taken control of the proxy", [("session", "\(session)"), ("cluster", cluster)])
+            "the agent (matriarchd) has connected, and now tells the proxy where to route clients",
+            [("session", "\(session)"), ("cluster", cluster)])
     }
 
     private func take(_ directive: ProxyDirective, from fd: Int32) {
@@ -202,9 +210,12 @@ final class ControlSocket {
         switch book.take(directive) {
         case .stale(let highest):
             Log.info(
-                "ignored an outdated route to the primary: its epoch is old",
+                "ignored an outdated route from the agent: the proxy already knows of a newer "
+                    + "primary (higher epoch)",
                 [("epoch", "\(directive.target?.epoch ?? 0)"), ("seen", "\(highest)")])
-            send(.ignored("the proxy has already seen the newer epoch \(highest)"), to: fd)
+            send(
+                .ignored("the route is outdated: the proxy has already seen the newer epoch \(highest)"),
+                to: fd)
         case .accepted:
             if before.target != directive.target { Self.log(directive) }
             delegate.take(directive, for: .writes)

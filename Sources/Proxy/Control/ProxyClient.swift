@@ -195,7 +195,7 @@ public final class ProxyClient {
             switch try? Sockets.write(socket, next.text.utf8) {
             case .bytes: sent(next)
             case .wouldBlock: return loop.change(socket, [.read, .write])
-            case .closed, nil: return lost("the proxy does not read its control socket")
+            case .closed, nil: return lost("the agent can't write to the proxy's control socket")
             }
         }
         if let socket { loop.change(socket, .read) }

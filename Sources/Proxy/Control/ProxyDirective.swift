@@ -96,8 +96,8 @@ public enum ProxyDirective: Hashable, Sendable {
         switch self {
         case .hold(let reason): reason
         case .route(let route) where now >= route.validUntil:
-            "the \(route.target.name) takes no new clients now, "
-                + "or this node has lost contact with it"
+            "the \(route.target.name) is not accepting new clients at the moment, or this node has "
+                + "lost contact with it"
         case .route(let route): "the \(route.target.name) does not accept connections"
         }
     }

@@ -384,13 +384,13 @@ final class SessionKeeper {
     func log(_ dialogue: Dialogue) {
         guard let failure = dialogue.failures.first(where: { $0.obstacle != nil }) else { return }
         warning.log(
-            "a session can't move to a new primary",
+            "a client session can't be moved to a new primary",
             [("sqlstate", failure.state), ("error", failure.message)])
     }
 
     func log(refusal: Frame) {
         warning.log(
-            "the primary refused the login of a session that was being moved",
+            "a client session could not be moved to the primary, because the primary refused its login",
             [("sqlstate", refusal.field("C")), ("error", refusal.field("M"))])
     }
 }

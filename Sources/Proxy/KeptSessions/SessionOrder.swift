@@ -27,7 +27,7 @@ public enum SessionObstacle: String, Error, CaseIterable, Sendable {
     /// Completes "the session can't move:".
     public var reason: String {
         switch self {
-        case .passedThrough: "the proxy only relays it and does not track its state"
+        case .passedThrough: "the proxy only relays this session and does not track its state"
         case .login: "its login can't be repeated by the proxy on the new primary"
         case .replication: "it is a replication connection"
         case .optedOut: "it has set \(SessionImage.optOut) to off"
@@ -46,7 +46,7 @@ public enum SessionObstacle: String, Error, CaseIterable, Sendable {
         case .statement: "one of its prepared statements can't be restored unchanged"
         case .notifications: "it may have missed a notification"
         case .history: "the new primary may be missing some of this session's commits"
-        case .timeout: "no primary accepted it within proxy_hold_time"
+        case .timeout: "no primary accepted the session within proxy_hold_time"
         case .hiddenState:
             "it may have set a random seed, loaded a library, or have other state that the proxy can't copy"
         case .cancelled: "its client has cancelled a statement"

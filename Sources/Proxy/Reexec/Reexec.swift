@@ -27,8 +27,8 @@ final class Reexec {
         let wasTaken: Void? = try? checker.submit({ Self.understandsUs(program) }) { [self] isSo in
             if isSo { return attempt(program) }
             Log.warning(
-                "the proxy binary on disk can't take over sessions: the running proxy continues "
-                    + "until it is restarted"
+                "the proxy was not upgraded, because the binary on disk can't take over its open "
+                    + "sessions. The running version continues until the proxy is restarted"
             )
             giveUpAt = nil
         }
@@ -51,7 +51,8 @@ final class Reexec {
                     [("sessions", "\(upgradeState.sessions.count)")])
                 Log.flush()
                 let error = upgradeState.hand(to: program)
-                Log.error("the proxy can't execute its new binary, and continues with the old: \(error)")
+                Log.error(
+                    "the proxy can't execute its new binary, and continues to run the old binary: \(error)")
                 server.unpack(upgradeState)
                 giveUpAt = nil
             } else if giveUpAt?.isPast == false {

@@ -71,7 +71,9 @@ struct UpgradeState {
 
     struct Unreadable: Error, CustomStringConvertible {
         let line: Int
-        var description: String { "line \(line) of the previous proxy's state is not understood" }
+        var description: String {
+            "line \(line) of the state that the previous proxy process handed over can't be parsed"
+        }
     }
 
     init() {}

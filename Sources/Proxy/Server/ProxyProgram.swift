@@ -65,7 +65,8 @@ public enum ProxyProgram {
                 + "or set another proxy_port or proxy_readonly_port"
         case EADDRNOTAVAIL: "\(error): listen_address must be an address of this machine"
         case EACCES, EPERM:
-            "\(error): this user lacks the permission; check the ports and the owner of the directories"
+            "\(error): the proxy's system user lacks the permission; check the port numbers and the "
+                + "owner of the proxy's directories"
         default: "\(error)"
         }
     }

@@ -90,7 +90,9 @@ public final class ProxyServer {
             listenerGroups[.socket]?.listeners = [group.listener]
             try watch(group.listener, .socket)
         } catch {
-            socketWarning.log("cannot create the Unix socket for clients yet", [("error", "\(error)")])
+            socketWarning.log(
+                "cannot create the Unix socket for clients yet; the proxy will try again",
+                [("error", "\(error)")])
             loop.after(Limit.socketRetry) { [weak self] in self?.openSocket() }
         }
     }
@@ -173,7 +175,8 @@ public final class ProxyServer {
         // A connection that became ready in the same turn as the request to pack waits too.
         for _ in 0..<(isPacking ? 0 : Limit.acceptBatch) {
             if counters.sessions.load(ordering: .relaxed) >= sessionLimit {
-                return pause("\(sessionLimit) sessions are open, the most that the open file limit allows")
+                return pause(
+                    "\(sessionLimit) sessions are open, and the proxy's open file limit allows no more")
             }
             do {
                 guard let (client, peer) = try Sockets.accept(listener) else { return }
@@ -196,7 +199,9 @@ public final class ProxyServer {
     /// Leaves new clients in the kernel's queue for a moment, instead of spinning on an accept that cannot
     /// succeed.
     private func pause(_ why: String) {
-        pauseWarning.log("new connections have to wait", [("reason", why)])
+        pauseWarning.log(
+            "the proxy can't accept connections at the moment, so new clients have to wait", [("reason", why)]
+        )
         if isPaused { return }
         isPaused = true
         watchListeners()

@@ -189,7 +189,9 @@ final class Worker: @unchecked Sendable {
     private func cutIfOverdue() {
         guard case .route(let route) = directive else { return }
         if !route.cutAt.isPast { return armCut() }
-        let why = "the agent has not confirmed the primary of epoch \(route.target.epoch) in time"
+        let why =
+            "the agent has not confirmed in time that the primary (epoch \(route.target.epoch)) is "
+            + "still the primary"
         apply(.hold(reason: why))
     }
 

@@ -67,7 +67,7 @@ struct StartupPacket: Equatable {
         if isRequest {
             let kind = code == sslCode ? Kind.encryptionRequest : .kerberosRequest
             if answered.contains(kind) {
-                return .invalid("encryption was requested again after it was refused")
+                return .invalid("the client requested encryption again after the request had been refused")
             }
             return .packet(StartupPacket(kind: kind, length: length))
         }
@@ -192,7 +192,8 @@ struct Refusal: Equatable {
 
     static let replication = Refusal(
         kind: .replication, state: "0A000",
-        message: "replication connections, and sessions of the replication role, are not relayed",
+        message:
+            "replication connections, and sessions of the replication role, are not relayed by the proxy",
         hint: "Connect directly to the member's Postgres port, not through the proxy.")
 
     static func protocolViolation(_ what: String) -> Refusal {

@@ -121,7 +121,8 @@ extension Node {
     mutating func recordLostHold() {
         record(
             .archiveHoldLost, .alarm,
-            "\(me) has removed WAL that is not archived yet, because max_slot_wal_keep_size was exceeded. "
+            "\(me) has removed its copy of WAL that is not archived yet, because "
+                + "max_slot_wal_keep_size was exceeded. "
                 + "The archive will have a gap if the primary is lost now")
     }
 }

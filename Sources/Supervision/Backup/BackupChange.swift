@@ -63,13 +63,16 @@ extension Node {
 
     private mutating func recordChange(_ change: BackupChange, from document: ClusterDocument) {
         switch change {
-        case .policy(nil): record(.backup, .notice, "backups were turned off (asked by command)")
+        case .policy(nil): record(.backup, .notice, "backups were turned off by an operator's command")
         case .policy(let policy?):
-            record(.backup, .notice, "backups go to \(policy.repository.location) (asked by command)")
+            record(
+                .backup, .notice, "backups go to \(policy.repository.location) (set by an operator's command)"
+            )
         case .second(let repository):
             let text = repository.map { "backups also go to \($0.location)" }
             record(
-                .backup, .notice, "\(text ?? "the second repository is no longer used") (asked by command)")
+                .backup, .notice,
+                "\(text ?? "the second repository is no longer used") (set by an operator's command)")
         case .found(let found, let location):
             let before = document.rank(of: location).flatMap(document.backups)?.record
             let place = document.backups(.second) == nil ? "" : "\(location): "

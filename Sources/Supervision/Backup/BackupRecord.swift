@@ -59,8 +59,9 @@ public struct BackupRecord: Hashable, Codable, Sendable {
 
     public static func text(ofForeign timelines: [Timeline]) -> String {
         "a copy of the cluster has archived timeline "
-            + "\(timelines.map(String.init).joined(separator: ", ")) into the repository. No promotion "
-            + "or restore will use such a timeline. Start copies of the cluster with archive_mode = off"
+            + "\(timelines.map(String.init).joined(separator: ", ")) into the repository. This "
+            + "cluster's promotions and restores will not use the copy's timelines. Start copies of "
+            + "the cluster with archive_mode = off"
     }
 }
 

@@ -161,18 +161,22 @@ extension Node {
         if let refusal = joining.refusal { return refusal.reason }
         if let grant = bootstrap.grant {
             let missing = missingGrants(grant)
-            if missing.isEmpty, grant.proposer == me { return "writing the new cluster to the state file" }
+            if missing.isEmpty, grant.proposer == me {
+                return "saving the new cluster's membership in this node's state file"
+            }
             return grant.proposer == me
-                ? "waiting for \(missing.map(\.name).joined(separator: ", ")) to agree to the new cluster"
-                : "waiting for \(grant.proposer) to create the new cluster that this node has agreed to"
+                ? "waiting for \(missing.map(\.name).joined(separator: ", ")) to agree to bootstrap a "
+                    + "new cluster"
+                : "waiting for \(grant.proposer) to bootstrap the new cluster, which this node has "
+                    + "agreed to join"
         }
         if isBesideCluster { return "a cluster exists already: asking to join it" }
         guard let expected = settings.bootstrapExpect else { return "looking for a cluster to join" }
         let (region, home) = (settings.member.region, settings.primaryRegion)
         guard isAtHome else {
             return
-                "this node is in region \(region) and primary_region is \(home): the node does "
-                + "not bootstrap a cluster, and is looking for one to join"
+                "looking for a cluster to join. This node does not bootstrap one, because it is in "
+                + "region \(region) and primary_region is \(home)"
         }
         let founders = foundersKnown(expected)
         if founders.count == expected, proposer(of: founders) == nil {

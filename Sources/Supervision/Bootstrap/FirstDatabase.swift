@@ -5,7 +5,8 @@ import Consensus
 extension Rule {
     static let noCluster = Rule(
         name: "no-cluster",
-        why: "Until this node has bootstrapped or joined a cluster, it leaves Postgres alone.",
+        why: "Until this node has bootstrapped or joined a cluster, the agent does not start or change "
+            + "Postgres.",
         applies: { $0.document == nil }, action: { .wait($0.seekingReason) })
 
     static let foundAttempt = Rule(
@@ -25,8 +26,8 @@ extension Rule {
 
     static let foundIntent = Rule(
         name: "found-intent",
-        why: "After a crash this member must know that the data directory comes from its own "
-            + "bootstrap attempt.",
+        why: "The bootstrap attempt is first recorded on disk, so that this member recognizes its data "
+            + "directory after a crash.",
         applies: { $0.isBootstrapLeader && $0.store.data.intent != .founding(attempt: $0.raft.term) },
         action: { node in
             var record = node.store.data
@@ -71,7 +72,7 @@ extension Rule {
 
     static let foundValid = Rule(
         name: "found-valid",
-        why: "The data directory that this member bootstrapped holds the cluster's data.",
+        why: "This member bootstrapped the cluster, so its data directory is marked as valid.",
         applies: { node in
             node.isBootstrapLeader && node.postgres.state == .stopped
                 && node.postgres.report?.foundingMarker == node.raft.term && node.store.data.state != .valid
@@ -85,7 +86,7 @@ extension Rule {
     static let foundWait = Rule(
         name: "found-wait",
         why: "No member can start Postgres until the leader has bootstrapped the cluster.",
-        remedy: "read the agent's log on that node",
+        remedy: "read the agent's log on the node that is bootstrapping the cluster",
         applies: { $0.document?.systemIdentifier == nil },
         action: { node in
             if let why = node.postgres.report?.unusable ?? node.failureText, node.isBootstrapLeader {

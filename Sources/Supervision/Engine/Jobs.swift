@@ -149,6 +149,8 @@ struct Jobs: Sendable {
     }
 
     func checkInvariants() {
-        invariant(failures.count <= OrderKind.allCases.count, "a kind of order has two failures on record")
+        invariant(
+            failures.count <= OrderKind.allCases.count,
+            "internal error: two failures are recorded for one kind of operation")
     }
 }

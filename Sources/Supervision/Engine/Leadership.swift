@@ -34,8 +34,13 @@ struct Leadership: Sendable {
     }
 
     func checkInvariants(term: Term) {
-        invariant(promotion.term == term, "the leadership of term \(promotion.term) lives on in \(term)")
-        invariant(detectedAt <= startedAt, "the leader was elected before it stood for election")
+        invariant(
+            promotion.term == term,
+            "internal error: the leader's state from term \(promotion.term) is "
+                + "still in use in term \(term)")
+        invariant(
+            detectedAt <= startedAt,
+            "internal error: the leader's election is recorded as earlier than its candidacy")
         promotion.checkInvariants()
         primary.checkInvariants()
         roll.checkInvariants()

@@ -45,7 +45,8 @@ extension Node {
         // The voters may have changed since the majority froze.
         guard let since = promotion.majorityFrozenAt, document.voters.isMajority(promotion.isFinal) else {
             return .wait(
-                "a majority of the voters must first stop replication and report their WAL; waiting for "
+                "before a promotion, a majority of the voters must stop replication and report their "
+                    + "WAL position; waiting for "
                     + "\(missing(document, promotion))"
             )
         }
@@ -85,12 +86,13 @@ extension Node {
         if let lag, !canCatchUp { return .wait(lag) }
         if isPaused, eligible.member != me {
             return .wait(
-                "\(eligible.member) would be promoted, but the cluster is paused: only the last primary "
-                    + "may be primary"
+                "\(eligible.member) would be promoted, but the cluster is paused: until it is "
+                    + "resumed, only the last primary may run as primary"
             )
         }
         if failover.wasTransferred(to: eligible.member, within: raft.timings.lease, at: now) {
-            return .wait("waiting for \(eligible.member), which was asked to take over a moment ago")
+            return .wait(
+                "waiting for \(eligible.member), which was asked to take over as leader a moment ago")
         }
         return .promote(eligible.member)
     }
@@ -152,7 +154,7 @@ extension Node {
         }
         let why = barred.isEmpty ? "" : " (\(barred.joined(separator: "; ")))"
         return
-            "no member that answered has valid data and may be promoted\(why): bring back a suitable "
+            "no member that answered has valid data and may be promoted\(why). Bring back a suitable "
             + "member; \(Node.wayOut)"
     }
 
@@ -224,17 +226,18 @@ extension Node {
         if !heard, !lastAnswered, override == nil, now - promotion.startedAt < settings.coldStartWait {
             return
                 "the last primary \(last?.name ?? "") has not answered since the cluster started: "
-                + "waiting for it (cold_start_wait)"
+                + "waiting for it for up to cold_start_wait before another member is promoted"
         }
         // This machine may be an old snapshot, and the others hear it only after its original's silence.
         if formerAddress != nil, peers.openBeacon == nil, !postgres.wasPrimary, override == nil,
             now - promotion.startedAt < silenceBeforeMove * 2 + settings.coldStartWait
         {
-            return "\(me) has a new address: waiting for the other members, which may have more WAL"
+            return "\(me) has a new address, so its data may be an old snapshot: waiting for the other "
+                + "members, which may have more WAL"
         }
         let grace = raft.timings.freezeGrace
         if now - since < grace {
-            return "waiting \(grace.milliseconds) ms for the other members to report their WAL"
+            return "waiting \(grace.milliseconds) ms for the other members to report their WAL position"
         }
         return nil
     }

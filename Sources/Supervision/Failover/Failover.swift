@@ -68,6 +68,9 @@ struct Failover: Sendable {
     mutating func forgetTransfers() { transfers = [] }
 
     func checkInvariants(term: Term) {
-        invariant(owedFreeze?.term ?? 0 <= term, "a freeze is owed for a term that is ahead of \(term)")
+        invariant(
+            owedFreeze?.term ?? 0 <= term,
+            "internal error: a request to stop replication is pending "
+                + "for a term later than the current term \(term)")
     }
 }

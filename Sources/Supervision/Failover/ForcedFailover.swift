@@ -101,7 +101,7 @@ extension Node {
             return .refused(reason)
         }
         if isPaused {
-            let reason = "the cluster is paused: no member is promoted before `matriarch resume`"
+            let reason = "the cluster is paused: no member is promoted until you run `matriarch resume`"
             return .refused(reason)
         }
         guard needsFreeze, raft.canPropose, let since = leadership?.promotion.majorityFrozenAt,
@@ -124,7 +124,8 @@ extension Node {
         let barred = here.filter { document.member($0)?.neverLeads == true && document.voters.contains($0) }
         guard wanted == nil, let first = barred.first else { return reason }
         return
-            "no remaining member may be promoted. Only its tags exclude \(first): to promote it anyway, add "
+            "no remaining member may be promoted. \(first) is excluded only by its tags: to promote "
+            + "it anyway, add "
             + "`--to \(first)`"
     }
 

@@ -4,16 +4,20 @@ extension Rule {
     static let leftInVain = Rule(
         name: "left-in-vain",
         why:
-            "The forced quorum elected no leader and the old cluster still runs: this member rejoins it.",
+            "`matriarch quorum force` produced no leader and the old cluster is still running, so "
+            + "this member joins it again.",
         applies: { $0.raft.leaderLeftInVain != nil }, action: { _ in .startOver })
 
     static let awaitLeftBehind = Rule(
         name: "await-left-behind",
-        why: "A primary excluded by a forced quorum may accept writes until its lease expires.",
+        why: "Promotion waits, because a primary excluded by `matriarch quorum force` may accept writes "
+            + "until its lease expires.",
         applies: { $0.needsFreeze && $0.timeForLeftBehind > .zero },
         action: { node in
             let left = max(1, (node.timeForLeftBehind.milliseconds + 999) / 1000)
-            return .wait("a primary excluded by the forced quorum may still write for \(left) s")
+            return .wait(
+                "waiting, because a primary excluded by `matriarch quorum force` may still write "
+                    + "for \(left) s")
         })
 }
 
@@ -40,7 +44,7 @@ extension Node {
             known.systemIdentifier != nil
         else {
             return .refused(
-                "\(me) is not a member that can force a quorum: run the command on another member")
+                "\(me) can't force a quorum: run the command on another member")
         }
         if let reason = livingOriginal ?? refusalBesideLeader { return .refused(reason) }
         if let answer = prematureForce(known) { return answer }
@@ -202,8 +206,8 @@ extension Node {
 
     private func outlook(_ document: ClusterDocument, _ rest: Remainder, _ gone: [MemberID]) -> [String] {
         var lines = [
-            "the voters become \(names(rest.voters)), in region \(rest.region), and the one with "
-                + "the most WAL is promoted"
+            "the new voters will be \(names(rest.voters)), in region \(rest.region), and the one "
+                + "with the most WAL will be promoted"
         ]
         if rest.syncMembers.count == 1, let last = rest.syncMembers.first,
             last == me
@@ -218,11 +222,13 @@ extension Node {
         }
         if !gone.isEmpty {
             lines += [
-                "\(names(gone)) may still be running, cut off from this node. A primary there accepts "
+                "\(names(gone)) may still be running, cut off from this node. A primary among those "
+                    + "members accepts "
                     + "writes until its lease expires, or for as long as it reaches a majority of "
                     + "\(names(document.voters.all))",
-                "a member that comes back rejoins as a new member. Data that only it has is set aside "
-                    + "in <data_directory>.diverged/, up to \(Divergence.keptBytes.byteSize) of WAL",
+                "a member that comes back rejoins as a new member. Up to "
+                    + "\(Divergence.keptBytes.byteSize) of the WAL that only this member has is saved "
+                    + "in <data_directory>.diverged/",
             ]
         }
         return lines

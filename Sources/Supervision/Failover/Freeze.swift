@@ -30,7 +30,8 @@ extension Rule {
 
     static let clearReplay = Rule(
         name: "clear-replay",
-        why: "Sessions that block WAL replay are terminated: the end of WAL must be known.",
+        why: "Sessions that block WAL replay are terminated, because a failover must know where this "
+            + "standby's WAL ends.",
         applies: { node in
             node.postgres.state == .standby && node.postgres.report?.gate == .closed
                 && (node.postgres.report?.settled == nil || node.awaitsReplay)
@@ -42,8 +43,8 @@ extension Rule {
     static let readLogEnd = Rule(
         name: "read-log-end",
         why:
-            "A standby that is not yet consistent refuses connections: it is stopped to find where "
-            + "its WAL ends.",
+            "This standby can't be queried before it is consistent, so it is stopped to read its WAL "
+            + "position from disk.",
         applies: { node in
             node.postgres.state == .starting && node.postgres.report?.awaitsLog == true
                 && node.armedEpoch == nil
@@ -60,7 +61,7 @@ extension Rule {
 
     static let heldFrozen = Rule(
         name: "held-frozen",
-        why: "Replication stays stopped until the new primary is recorded in the cluster document.",
+        why: "Replication stays stopped during a failover until the cluster has recorded its new primary.",
         applies: { $0.isHeldFrozen && !$0.isLeader },
         action: { node in
             if node.mustAdmitMovedMember { return Rule.configureStandby.action(node) }

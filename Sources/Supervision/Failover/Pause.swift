@@ -21,7 +21,9 @@ extension Rule {
         })
 
     static let paused = Rule(
-        name: "paused", why: "While the cluster is paused, only the last primary may be primary.",
+        name: "paused",
+        why: "While the cluster is paused, no standby is promoted: only the last primary may "
+            + "run as primary.",
         applies: { $0.pausedPrimary != nil },
         action: {
             .release(
@@ -50,7 +52,8 @@ extension Node {
         let end = document.pause?.milliseconds.map { " for \($0 / 1000) s" } ?? ""
         let text =
             isPaused
-            ? "the cluster is paused\(end): no member will be promoted, but fencing stays on"
+            ? "the cluster is paused\(end): no member will be promoted, but a primary that loses its "
+                + "majority is still stopped (fencing stays on)"
             : "the cluster is no longer paused"
         record(isPaused ? .paused : .resumed, .warning, text)
     }

@@ -5,7 +5,8 @@ import Consensus
 extension Rule {
     static let burnPromotion = Rule(
         name: "burn-promotion",
-        why: "Postgres was promoted to a timeline other than the reserved one, which no standby may follow.",
+        why: "Postgres is killed because its promotion created an unexpected timeline, which no standby "
+            + "may follow.",
         applies: { node in
             guard let promoted = node.leadership?.promotion.promoted, node.isReservedHere else {
                 return false
@@ -19,7 +20,8 @@ extension Rule {
 
     static let openLineage = Rule(
         name: "open-lineage",
-        why: "The promotion succeeded: it is recorded, so that standbys may follow the new timeline.",
+        why: "The successful promotion is being recorded in the cluster, so that standbys may follow the "
+            + "new timeline.",
         applies: { $0.isReservedHere && $0.leadership?.promotion.promoted != nil && $0.isAlive },
         action: { node in
             guard let document = node.document, let promoted = node.leadership?.promotion.promoted else {
@@ -33,7 +35,8 @@ extension Rule {
 
     static let promotionFailed = Rule(
         name: "promotion-failed",
-        why: "After a failed promotion Postgres is killed: the next attempt needs a new term and timeline.",
+        why: "After a failed promotion Postgres is killed: the next attempt needs a new election and a "
+            + "new timeline.",
         applies: {
             $0.isReservedHere && $0.leadership?.promotion.hasFailed == true && $0.isAlive
                 && $0.armedEpoch != nil
@@ -64,7 +67,9 @@ extension Rule {
         action: { node in .wait(node.failureText ?? "Postgres is being promoted") })
 
     static let transfer = Rule(
-        name: "transfer", why: "Leadership goes to the member that is best placed to be promoted.",
+        name: "transfer",
+        why: "The Raft leadership is handed to the best candidate for promotion, because "
+            + "only the leader can be promoted.",
         applies: { node in
             guard node.needsFreeze, node.raft.canPropose, node.armedEpoch == nil,
                 case .promote(let member) = node.chooseFreshest()
@@ -105,7 +110,7 @@ extension Rule {
     static let awaitFreeze = Rule(
         name: "await-freeze",
         why: "The leader must know how much WAL the members have before it promotes one.",
-        remedy: "bring back the missing members: then no data is lost",
+        remedy: "bring back the missing members, so that the failover loses no data",
         applies: { $0.needsFreeze },
         action: { node in
             switch node.chooseFreshest() {

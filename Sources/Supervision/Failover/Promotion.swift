@@ -108,7 +108,11 @@ struct Promotion: Sendable {
     mutating func failed() { hasFailed = true }
 
     func checkInvariants() {
-        invariant(pull.map { pulled.contains($0.from) } ?? true, "a pull runs that is not on record")
-        invariant(pulled.isEmpty || majorityFrozenAt != nil, "WAL was pulled before a majority was frozen")
+        invariant(
+            pull.map { pulled.contains($0.from) } ?? true,
+            "internal error: WAL is being fetched from a member that is not recorded as a source")
+        invariant(
+            pulled.isEmpty || majorityFrozenAt != nil,
+            "internal error: WAL was fetched before a majority had stopped replication")
     }
 }

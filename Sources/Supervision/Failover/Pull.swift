@@ -66,7 +66,7 @@ extension Node {
         if let isOwn = showsOwnCertificate(member) { upstream.tls?.isOwnCertificate = isOwn }
         record(
             .pull, .notice,
-            "\(me) fetches missing WAL from \(member), up to position \(position)")
+            "\(me) is fetching missing WAL from \(member), up to position \(position)")
         start(.follow(upstream))
         return true
     }

@@ -69,8 +69,14 @@ struct Fence: Sendable {
 
     func checkInvariants(term: Term) {
         if let epoch = report?.epoch, report?.isPostgresAlive == true {
-            invariant(epoch <= term, "guard armed for term \(epoch), which is ahead of \(term)")
+            invariant(
+                epoch <= term,
+                "internal error: matriarch-guard allows writes for term \(epoch), which "
+                    + "is later than the current term \(term)")
         }
-        invariant(overthrownTerm <= term, "overthrown in term \(overthrownTerm), which is ahead of \(term)")
+        invariant(
+            overthrownTerm <= term,
+            "internal error: this leader was replaced in term "
+                + "\(overthrownTerm), which is later than the current term \(term)")
     }
 }

@@ -5,41 +5,45 @@ import Consensus
 extension Rule {
     static let guardGone = Rule(
         name: "guard-gone",
-        why: "A member without a guard can't be primary, so it must let another member lead.",
+        why: "This member can't be primary without matriarch-guard (the fencing process), so another "
+            + "member must become leader.",
         remedy: "find out why matriarch-guard is not running on that member: read the guard's log",
         applies: { $0.isLeader && !$0.isAlone && $0.isGuardGone },
         action: {
             .abdicate(
-                "the guard on \($0.me) is still not running: \($0.me) lets its lease expire, so that "
-                    + "another member can lead"
+                "matriarch-guard on \($0.me) is still not running: \($0.me) lets its lease expire, "
+                    + "so that another member can become the leader"
             )
         }
     )
 
     static let guardUnknown = Rule(
         name: "guard-unknown",
-        why: "Until the guard reports, the agent can't know whether the local Postgres may write.",
+        why: "Until matriarch-guard (the fencing process) answers, the agent can't know whether the local "
+            + "Postgres may write.",
         remedy: "find out why matriarch-guard is not running on that member: read the guard's log",
         applies: { $0.fence.report == nil }, action: { _ in .wait("the guard does not answer") })
 
     static let overthrown = Rule(
         name: "overthrown",
         why:
-            "Another member was elected leader in a later term: anything written on this one now "
-            + "would be lost.",
+            "Postgres is killed because another member was elected leader: any new write on this "
+            + "member would be lost.",
         applies: { $0.isOverthrown && $0.isAlive },
         action: { node in
             let leader = node.raft.leader?.name ?? "another member"
             return .kill(
-                "term \(node.armedEpoch ?? 0) is over, and \(leader) is the leader in term \(node.raft.term)")
+                "this member's term as leader (\(node.armedEpoch ?? 0)) is over, and \(leader) is "
+                    + "the leader in term \(node.raft.term)")
         })
 
     static let promotionAbandoned = Rule(
         name: "promotion-abandoned",
         why:
-            "pg_promote() can't be cancelled: Postgres is killed if its term ends during the promotion.",
+            "pg_promote() can't be cancelled, so Postgres is killed if this member loses the "
+            + "leadership during the promotion.",
         applies: { $0.isAlive && $0.isPromotionOrphaned },
-        action: { .kill("the term in which it was being promoted (\($0.armedEpoch ?? 0)) is over") })
+        action: { .kill("this member's term as leader (\($0.armedEpoch ?? 0)) ended during the promotion") })
 
     static let leaseEnding = Rule(
         name: "lease-ending", why: "A primary that has lost its majority must stop before its lease expires.",
@@ -51,7 +55,7 @@ extension Rule {
         },
         action: { node in
             guard node.jobs.foreground == nil else {
-                return .wait("the guard kills Postgres when the lease expires")
+                return .wait("matriarch-guard will kill Postgres when the primary's lease expires")
             }
             let left = max((node.fence.report?.deadline ?? node.now) - node.now, .milliseconds(1))
             return .order(.stop(bound: left))
@@ -59,15 +63,16 @@ extension Rule {
 
     static let disarmTheDead = Rule(
         name: "disarm-the-dead",
-        why: "Postgres is down and may not write again before a new election, so the guard is disarmed.",
+        why: "Postgres is down and may not write again before a new election, so matriarch-guard stops "
+            + "enforcing the lease.",
         applies: { $0.armedEpoch != nil && !$0.isAlive && !$0.isEntitledToEpoch },
         action: { _ in .disarm })
 
     static let doomedRelease = Rule(
         name: "doomed-release",
         why:
-            "Killed processes that are stuck on disk I/O can't write, so the leader steps down "
-            + "before its lease expires.",
+            "The killed Postgres processes are stuck on disk I/O but can't write, so the leader can "
+            + "safely step down at once.",
         applies: { node in
             node.isLeader && node.isDoomed && node.armedEpoch == nil
                 && (node.switchover.isClosed || !node.switchover.isRunning && node.restartCandidate != nil)
@@ -83,20 +88,23 @@ extension Rule {
     static let unprovenDeath = Rule(
         name: "unproven-death",
         why:
-            "A leader whose Postgres can't be killed lets its lease expire, so that another member can lead.",
+            "A leader whose Postgres can't be killed lets its lease expire, so that another member "
+            + "can become the leader.",
         remedy: "repair the disk on which the Postgres processes are stuck, or reboot the machine",
         applies: { $0.isLeader && $0.isUnkillable && $0.armedEpoch == nil && !$0.isAlone },
         action: { .abdicate("\($0.unkillable ?? ""): \($0.me) lets its lease expire") })
 
     static let killUnarmed = Rule(
         name: "kill-unarmed",
-        why: "Postgres is killed if it runs as primary while the guard is not enforcing a lease.",
+        why: "Postgres is killed if it runs as primary without fencing by matriarch-guard, to prevent two "
+            + "primaries.",
         applies: { $0.isAlive && $0.armedEpoch == nil && $0.postgres.state == .primary },
-        action: { _ in .kill("it runs as primary, but the guard is not armed to fence it") })
+        action: { _ in .kill("it runs as primary, but without fencing by matriarch-guard") })
 
     static let arm = Rule(
         name: "arm",
-        why: "The guard must know when the lease expires before Postgres may write in this term.",
+        why: "Before Postgres may write, matriarch-guard (the fencing process) must be told when the "
+            + "primary's lease expires.",
         applies: { node in
             node.isLeader && node.isPrimaryOnRecord && node.view.primary?.epoch == node.raft.term
                 && node.armedEpoch != node.raft.term && node.leaseAhead && !node.switchover.isRunning

@@ -39,7 +39,9 @@ extension Node {
         guard renewals.gaps.count > 0, !isAlone, let lease = document?.lease else { return nil }
         if isOpen, fence.suspends, fence.report?.suspensionEnd == nil {
             return .advice(
-                "lease", "its matriarch-guard is from an earlier release, and ignores lease_expiry = suspend",
+                "lease",
+                "this member's matriarch-guard is from an earlier release, and ignores lease_expiry "
+                    + "= suspend",
                 remedy: "on that member, run `systemctl restart matriarchd`, which switches over first")
         }
         let misses = renewals.nearMisses.filter { $0.length > lease / 2 && now - $0.at < Renewals.memory }

@@ -11,7 +11,9 @@ struct TLSPolicy {
     init(_ text: String) throws(Failure) {
         let ranges = text.split(separator: "\n").filter { $0.hasPrefix("pass ") }
             .map { AddressRange($0.dropFirst(5)) }
-        guard !ranges.contains(nil) else { throw Failure("a line does not contain a valid network address") }
+        guard !ranges.contains(nil) else {
+            throw Failure("a line of the proxy's TLS policy does not contain a valid network address")
+        }
         guard let keys = ServerKeys(text) else {
             throw Failure("\(MessageCode.library) can't be loaded")
         }
