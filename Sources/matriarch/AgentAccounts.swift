@@ -23,7 +23,8 @@ struct AgentAccounts {
         guard texts.joined().utf8.count <= Self.mostBytes else {
             throw PostgresError(
                 .refused, "the request",
-                "the names and the password together may take at most \(Self.mostBytes) bytes")
+                "the user name, the database name and the password together may take at most "
+                    + "\(Self.mostBytes) bytes")
         }
         let limit = Deadline.after(holdTime)
         while true {

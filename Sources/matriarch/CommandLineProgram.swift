@@ -79,7 +79,8 @@ enum CommandLineProgram {
         case .memberRemove: MemberChangeCommand(conversation: conversation).remove()
         case .memberPromoteVoter: MemberChangeCommand(conversation: conversation).promoteVoter()
         case .memberDemoteVoter: MemberChangeCommand(conversation: conversation).demoteVoter()
-        case .memberPreview, .accountRequest: preconditionFailure("the parser knows no such command")
+        case .memberPreview, .accountRequest:
+            preconditionFailure("internal error: this command can't be run from the command line")
         case .clusterDemote: DemoteCommand(conversation: conversation).run()
         case .clusterPromote: PromoteCommand(conversation: conversation).run()
         case .reinit: ReinitCommand(conversation: conversation).run()

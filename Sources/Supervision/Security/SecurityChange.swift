@@ -51,12 +51,13 @@ extension Node {
                 isReachable($0) || document.member($0)?.isProxy != true
             }
             guard !behind.isEmpty else { return nil }
-            return .tryAgain("the last key rotation has not reached " + laggards(behind))
+            return .tryAgain("the keys from the previous rotation have not yet reached " + laggards(behind))
         case .replicationPassword
         where document.security?.formerReplicationPasswords.count == Node.formerPasswordLimit:
             let names = laggards(membersWithoutPassword(document))
             return .tryAgain(
-                "the last \(Node.formerPasswordLimit) replication passwords have not reached \(names)")
+                "the last \(Node.formerPasswordLimit) changes of the replication password have "
+                    + "not yet reached \(names)")
         case .access, .operatorPassword, .replicationPassword: return nil
         }
     }
@@ -72,13 +73,13 @@ extension Node {
             guard let report = report(of: member)?.report else {
                 if document.security != nil || document.backup != nil { continue }
                 return .tryAgain(
-                    "\(member) can't be reached, and may run a matriarchd that would ignore this "
-                        + "change: bring the member back, or remove it if it is gone for good "
+                    "\(member) can't be reached, and its matriarchd may be too old for this "
+                        + "change. Bring the member back, or remove it if it is gone for good "
                         + "(`matriarch member remove \(member)`)")
             }
             guard report.securityRevision == nil else { continue }
             return .refused(
-                "\(member) has matriarchd \(report.agentVersion), which would ignore this "
+                "\(member) runs matriarchd \(report.agentVersion), which is too old for this "
                     + "change: first upgrade all members to \(settings.agentVersion)")
         }
         return nil

@@ -23,8 +23,9 @@ extension Rule {
         { $0.nextTLSStage }
     ) { document, stage in
         document.secure { $0.tls = stage }
-        return "TLS between the members is now \(stage.rawValue) (the stages are: off; offered = Postgres "
-            + "accepts TLS; used = standbys connect with TLS; required = replication without TLS is refused)"
+        return "TLS between the members is now at the stage '\(stage.rawValue)'. The stages are: off, "
+            + "offered (Postgres accepts TLS), used (standbys connect with TLS), required (replication "
+            + "without TLS is refused)"
     }
 
     static let retireKeys = primaryChange(

@@ -3,8 +3,8 @@ import Consensus
 extension Rule {
     static let tendClients = Rule(
         name: "tend-clients",
-        why: "Before a planned stop the primary counts its client sessions, terminates the idle ones, "
-            + "or drains the sessions.",
+        why: "Before a planned stop, the primary checks its client sessions, terminates idle ones, or "
+            + "lets active ones finish.",
         applies: { node in
             guard let step = node.dueMove?.clientStep(at: node.now) else { return false }
             return step.kind.lane == .foreground || node.jobs.checkpoint == nil
@@ -15,23 +15,25 @@ extension Rule {
 
     static let orderProxies = Rule(
         name: "order-proxies",
-        why: "The proxies save the state of the client sessions and pause them, so that the sessions "
-            + "can be moved.",
+        why: "The proxies pause the client sessions and save their state, so that the sessions "
+            + "survive a switchover or restart.",
         applies: { $0.dueMoveOrder != nil },
         action: { $0.dueMoveOrder.map(Action.orderProxies) ?? .wait(nil) })
 
     static let restartClose = Rule(
         name: "restart-close",
-        why: "Sessions that the proxy keeps open survive a restart if they are paused between transactions.",
+        why: "Before Postgres restarts, the proxy pauses client sessions between transactions, so "
+            + "that they survive the restart.",
         applies: { $0.dueMove?.isRestart == true && $0.sessionMove?.phase == .ready },
         action: { _ in .closeClients })
 
     static let awaitSessions = Rule(
-        name: "await-sessions", why: "Postgres stops only when its sessions are ready to move.",
+        name: "await-sessions",
+        why: "Postgres is not stopped until the proxies are ready to keep the client sessions open.",
         applies: { node in node.dueMove.map { $0.phase != .ready && $0.phase != .done } ?? false },
         action: { node in
             node.sessionMove?.isClosed == true
-                ? .wait("sessions are being drained")
+                ? .wait("waiting for the open transactions of client sessions to finish")
                 : node.waitWhileClientsWrite("idle sessions are being moved off the primary")
         })
 }

@@ -46,7 +46,8 @@ extension Rule {
     static let changeLease = primaryChange(
         "change-lease",
         why:
-            "The lease is being changed. A shorter lease takes effect before the change is committed.",
+            "lease_duration is being changed. For safety, a shorter value is applied even before "
+            + "the change is committed.",
         \.nextLease
     ) { document, lease in
         (document.leaseMilliseconds, document.wantedLeaseMilliseconds) = (lease, nil)
@@ -63,7 +64,8 @@ extension Node {
         let next = document.changing(change, by: settings)
         let lines = next.differences(from: document)
         if lines.isEmpty, next.security == document.security {
-            return CommandAnswer(verdict: .accepted, lines: ["these settings have those values already"])
+            return CommandAnswer(
+                verdict: .accepted, lines: ["nothing was changed: the settings already have these values"])
         }
         if !lines.isEmpty {
             record(.settings, .notice, "\(lines.joined(separator: ", ")) (asked by command)")
@@ -123,8 +125,8 @@ extension Node {
         for member in document?.servers.map(\.id) ?? [] {
             let version = report(of: member)?.report.agentVersion ?? settings.agentVersion
             guard version == settings.agentVersion else {
-                return "\(member) has matriarchd \(version), \(me) has \(settings.agentVersion): first "
-                    + "upgrade all members to the same version"
+                return "\(member) runs matriarchd \(version), but \(me) runs \(settings.agentVersion): "
+                    + "first upgrade all members to the same version"
             }
         }
         return nil
@@ -142,8 +144,9 @@ extension Node {
         guard wanted.roundTripBudget <= way else { return nil }
         let left = max(0, wanted.roundTripBudget.milliseconds)
         return
-            "a lease of \(milliseconds) ms is too short for this network: it leaves \(left) ms "
-            + "for the round trip to a voter, which takes \(way.milliseconds) ms"
+            "a lease of \(milliseconds) ms is too short for this network: the round trip to a "
+            + "voter takes \(way.milliseconds) ms, but this lease allows only \(left) ms. Choose a "
+            + "longer lease_duration"
     }
 
     /// The lease to propose, in milliseconds; nil when no change is wanted, or one is under way.
@@ -195,7 +198,9 @@ extension ClusterDocument {
             let value = postgresValue(of: name)
             guard value != old.postgresValue(of: name) else { continue }
             lines.append(
-                value == nil ? "\(name): reset to each member's own value" : AnswerLine.set(name).text)
+                value == nil
+                    ? "\(name): no longer set for the whole cluster, so each member uses its own value"
+                    : AnswerLine.set(name).text)
         }
         return lines
     }

@@ -12,11 +12,13 @@ public struct SlotGoal: Hashable, Codable, Sendable {
 extension Rule {
     static let repairSlots = slotKeeping(
         "mend-slots", asPrimary: true,
-        why: "A slot that lost its WAL is created again, and a slot without a walsender is advanced.")
+        why: "The primary recreates replication slots that have lost their WAL, and advances unused "
+            + "slots to free WAL.")
 
     static let tendSlots = slotKeeping(
         "tend-slots", asPrimary: false,
-        why: "Unused slots on a standby are advanced, or the WAL that they retain would fill its disk.")
+        why: "Unused replication slots on a standby are advanced, so that the WAL they retain does "
+            + "not fill the disk.")
 
     private static func slotKeeping(_ name: String, asPrimary: Bool, why: String) -> Rule {
         Rule(

@@ -13,7 +13,8 @@ extension Rule {
 
     static let loadSlots = Rule(
         name: "load-slots",
-        why: "Postgres is restarted, because it reads copied slots from disk only at startup.",
+        why: "Postgres is restarted to load the logical slots copied from the primary, because it "
+            + "reads them only at startup.",
         applies: { $0.mayLoadSlots && !$0.slots.fetched.isEmpty },
         action: { .order(.stop(bound: $0.settings.stopTimeout)) })
 }

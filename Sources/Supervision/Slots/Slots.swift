@@ -191,8 +191,12 @@ struct Slots: Sendable {
     }
 
     func checkInvariants() {
-        invariant(!isReconciled || own != nil, "slots that were never listed count as reconciled")
-        invariant(!isFinal || telling.report != nil, "a stopped primary has no last list of its slots")
+        invariant(
+            !isReconciled || own != nil,
+            "internal error: the replication slots are marked as up to date, but were never listed")
+        invariant(
+            !isFinal || telling.report != nil,
+            "internal error: the final list of replication slots of a stopped primary is missing")
     }
 }
 

@@ -5,8 +5,8 @@ import Consensus
 extension Rule {
     static let releaseSyncedSlots = Rule(
         name: "release-synced-slots",
-        why: "Postgres is restarted, because synced slots can be dropped only after a start "
-            + "with slot synchronization turned off.",
+        why: "Postgres is restarted with slot synchronization turned off, because synced logical "
+            + "slots can't be dropped otherwise.",
         applies: { node in
             node.asksToReleaseSlots && node.jobs.background == nil
                 && (node.isLeader ? node.slotReleaser : node.freshBeacon?.slotLoader) == node.me

@@ -16,7 +16,9 @@ extension Rule {
         applies: { $0.dueDemotionStep == .endIdle }, action: { _ in .order(.clients(.endIdle)) })
 
     static let stopForDemotion = Rule(
-        name: "stop-for-demotion", why: "A clean shutdown sends all remaining WAL to the other site.",
+        name: "stop-for-demotion",
+        why: "The primary is shut down cleanly for the demotion, so that all its remaining WAL "
+            + "reaches the other site.",
         applies: { $0.view.isDemoting && $0.isAlive && $0.armedEpoch != nil },
         action: { node in
             .order(
@@ -176,7 +178,8 @@ extension Node {
         }
         guard leadership?.source.last?.isOwnPrimary == true else { return nil }
         return
-            "it has the newest WAL of this cluster on the same timeline, so it is this cluster's own primary"
+            "that host is this cluster's own primary: it has this cluster's newest WAL, on the "
+            + "same timeline"
     }
 
     /// Why a demoted cluster does not follow yet; nil before the first look.
@@ -184,7 +187,8 @@ extension Node {
         guard let look = leadership?.source.last?.view else { return nil }
         guard let server = look.server else { return look.silence }
         let wait =
-            server.isPrimary ? nil : "it is not promoted yet: run `matriarch cluster promote` at that site"
+            server.isPrimary
+            ? nil : "that site is not promoted yet: run `matriarch cluster promote` at that site"
         return objection(toDemotingFor: server) ?? look.failure ?? wait
     }
 

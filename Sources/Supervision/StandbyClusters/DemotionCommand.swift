@@ -27,7 +27,8 @@ extension Node {
         let objection = objection(toDemotingFor: server) ?? look.failure
         guard objection != nil || server.isPrimary || isSettledForStop else {
             return .tryAgain(
-                "waiting until a primary has accepted writes for \(Node.leastOpenTime.wholeSeconds) s")
+                "a demotion can begin only after the primary has accepted writes for "
+                    + "\(Node.leastOpenTime.wholeSeconds) s")
         }
         if let why = objection ?? refusalToStop(for: server, look.comparison) {
             return .refused("the other site (\(server.host)) can't take over: \(why)")
@@ -38,7 +39,7 @@ extension Node {
         leadership?.demotion.hasWarnedOfLoss = loss != nil
         if dryRun { return CommandAnswer(verdict: .accepted, content: plan(server, look, loss, document)) }
         if isUntold, let loss {
-            return .refused("\(loss). Nothing was changed: repeat the command to accept this")
+            return .refused("\(loss). Nothing was changed. To accept this loss, repeat the command")
         }
         if isOpen, !server.isPrimary, let step = leadership?.demotion.nextStep(at: sourceLookBegan) {
             leadership?.demotion.want(step)
@@ -114,8 +115,8 @@ extension Node {
                 : "it is a standby, and its WAL differs from this cluster's: "
                     + "see `matriarch status` at that site"
         }
-        return "it is \(lag.byteSize) behind, and clients could not write while it catches up: repeat "
-            + "the command when the lag is less than \(Node.mostSourceLag.byteSize)"
+        return "it is \(lag.byteSize) behind, and clients would be unable to write until it has caught "
+            + "up. Repeat the command when the lag is less than \(Node.mostSourceLag.byteSize)"
     }
 
     /// The warning that acknowledged writes are given up, or may be. Nil only if a standby gets the rest of
@@ -127,8 +128,8 @@ extension Node {
             isPrimaryOnRecord && sourceRefusal != nil && walEnd != nil && comparison?.own == walEnd
         if isEndKnown, comparison?.hasAllOfOwn == true { return nil }
         let fate =
-            "those writes are discarded. Each member keeps at most "
-            + "\(Divergence.keptBytes.byteSize) of that WAL in <data_directory>.diverged"
+            "those writes are discarded when this cluster follows that site. Each member saves "
+            + "at most \(Divergence.keptBytes.byteSize) of that WAL in <data_directory>.diverged"
         let source = server.isPrimary ? "the other site already accepts writes, and" : "the other site"
         if let comparison, let fork = comparison.shared, fork.lsn < comparison.own.lsn {
             let amount = (isEndKnown ? "" : "at least ") + fork.lsn.behind(comparison.own.lsn).byteSize
@@ -177,14 +178,18 @@ extension Node {
         if document.source?.end != nil { return .refused("the cluster is being promoted") }
         guard let known = document.demotion ?? document.source?.login,
             document.demotion != nil || document.sourceSince != nil
-        else { return .refused("this is a standby cluster already: its source is set by standby_source") }
+        else {
+            return .refused(
+                "this is a standby cluster already. To change the cluster that it follows, set "
+                    + "standby_source")
+        }
         if let refusal = refusalToDemote(to: login, document) { return .refused(refusal) }
         if dryRun {
             let change =
                 login == known ? "" : "; these connection settings will be stored without being tested"
             let risk =
-                "the new hosts are not compared with this cluster: any writes that those hosts "
-                + "lack are discarded"
+                "Matriarch does not check that the new hosts have all writes of this cluster. "
+                + "Any writes that those hosts lack are discarded"
             let isOtherSite = !login.hosts.contains(where: known.hosts.contains) && document.demotion != nil
             let line = AnswerLine.plain("this cluster is already demoted\(change)")
             return CommandAnswer(verdict: .accepted, content: (isOtherSite ? [.warning(risk)] : []) + [line])

@@ -27,11 +27,12 @@ struct ShutdownCheck: Sendable {
         }
         doubt = doubt ?? view.blindness ?? view.port.lapse
         if let last, now - last.at > Self.longestPause {
-            doubt = doubt ?? "the source was not checked for \((now - last.at).milliseconds / 1000) s"
+            doubt = doubt ?? "the source cluster was not checked for \((now - last.at).milliseconds / 1000) s"
         }
         guard let server = view.server else { return }
         if server.systemIdentifier != system {
-            doubt = doubt ?? "\(server.host) has run with another system identifier"
+            doubt =
+                doubt ?? "\(server.host) was seen running with another system identifier than this cluster's"
         } else if furthest.map(server.position.isPast) ?? true {
             furthest = server.position
         }
@@ -44,11 +45,13 @@ struct ShutdownCheck: Sendable {
     /// Nil if the shutdown record that ends here is the last thing that the source wrote.
     func doubt(aboutShutdownAt end: Position) -> String? {
         if let doubt { return doubt }
-        if let furthest, furthest.isPast(end) { return "the source's WAL has reached \(furthest)" }
-        guard let primaryAt, primaryAt.timeline == end.timeline else {
-            return "the source's primary was never seen running on timeline \(end.timeline)"
+        if let furthest, furthest.isPast(end) {
+            return "the source cluster's WAL has reached \(furthest), which is past its shutdown record"
         }
-        return primaryAt.lsn < end.lsn ? nil : "the source was started again"
+        guard let primaryAt, primaryAt.timeline == end.timeline else {
+            return "the source cluster's primary was never seen running on timeline \(end.timeline)"
+        }
+        return primaryAt.lsn < end.lsn ? nil : "the source cluster was started again after its shutdown"
     }
 }
 

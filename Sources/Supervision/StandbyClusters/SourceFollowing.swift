@@ -24,8 +24,8 @@ extension Rule {
     static let recordSource = Rule(
         name: "record-source",
         why:
-            "The members of a standby cluster must know their leader, "
-            + "and the source cluster's timeline history.",
+            "A standby cluster records which member replicates from the source cluster, and that "
+            + "cluster's timeline history.",
         applies: { node in
             (node.followsSourceAsLeader || node.leavesFromUnknownTimeline) && node.raft.canPropose
                 && node.nextSourceRecord != nil
@@ -41,7 +41,8 @@ extension Rule {
 
     static let dropReinit = Rule(
         name: "drop-reinit",
-        why: "A source cluster with another system identifier can't be cloned by `matriarch reinit`.",
+        why: "`matriarch reinit` is cancelled, because the source cluster has another system "
+            + "identifier than this cluster.",
         applies: { $0.followsSourceAsLeader && $0.isCloneAsked && $0.otherSystemAtSource != nil },
         action: { node in
             var record = node.store.data
@@ -51,7 +52,7 @@ extension Rule {
 
     static let configureHead = Rule(
         name: "configure-head",
-        why: "The leader of a standby cluster is configured to serve the other members even while the "
+        why: "The leader of a standby cluster is set up to send WAL to the other members, even if the "
             + "source cluster is unreachable.",
         applies: { node in
             node.headsStandbyCluster && node.postgres.state == .standby && Rule.configureStandby.applies(node)
@@ -195,14 +196,15 @@ extension Node {
         else { return nil }
         if let other = otherSystem(at: server) ?? (isCloneAsked ? nil : sourceMismatch) { return other }
         if server.position.timeline < timeline {
-            return "it is on timeline \(server.position.timeline), but was on timeline \(timeline) earlier"
+            return "it went back from timeline \(timeline) to the older timeline "
+                + "\(server.position.timeline)"
         }
         guard server.position.timeline > timeline else {
             guard server.isPrimary, let own = leadership?.source.last?.view.own, own.timeline == timeline,
                 own.lsn > server.position.lsn
             else { return nil }
-            return "its WAL ends at \(server.position.lsn), before this cluster's WAL: the source was "
-                + "restored to an older state"
+            return "its WAL ends at \(server.position.lsn), before the end of this cluster's WAL, so "
+                + "the source cluster was restored to an older state"
         }
         // What the source has given up may be wanted, so an operator decides on more than a failover loses.
         let reached = ([ownReport()] + peers.reports.map(\.report)).compactMap(\.position)
@@ -214,7 +216,7 @@ extension Node {
         return
             "its timeline \(server.position.timeline) lacks \(fork.behind(reached).byteSize) of "
             + "this cluster's WAL. `matriarch reinit \(me)` discards that WAL and clones the "
-            + "source again"
+            + "source cluster again"
     }
 
     /// Whether the source has given up WAL that this cluster has, or has other WAL in its place.

@@ -45,8 +45,8 @@ extension Node {
         let steps = [
             "this cluster stops following the source cluster at WAL position \(end). "
                 + "A member that has all WAL up to that position will be promoted",
-            "if the source cluster runs again and has not been demoted, drop its replication slot "
-                + "\(document.sourceSlot)",
+            "if the source cluster runs again and has not been demoted, drop the replication "
+                + "slot \(document.sourceSlot) on it, or that slot will retain WAL",
         ]
         let lines = losses.map(AnswerLine.warning) + (shutdown + steps).map(AnswerLine.plain)
         if dryRun { return CommandAnswer(verdict: .accepted, content: lines) }
@@ -72,9 +72,9 @@ extension Node {
     /// What an operator can do so that a promotion loses nothing.
     private static func remedyForLoss(_ look: SourceView) -> String {
         look.server?.isPrimary == true
-            ? "Demote the source, or shut it down cleanly"
-            : "Let the source run until `matriarch status --check` passes on this cluster, and "
-                + "shut it down cleanly"
+            ? "Demote the source cluster, or shut it down cleanly"
+            : "Keep the source cluster running until `matriarch status --check` passes on this "
+                + "cluster, then shut the source cluster down cleanly"
     }
 
     /// A leader that did not stream during the shutdown gets the rest from a standby of the source.
@@ -113,7 +113,8 @@ extension Node {
         }
         if let seen = leadership?.source.proof.furthest, seen.lsn > end.lsn {
             losses.append(
-                "at least \(end.lsn.behind(seen.lsn)) bytes of the source cluster's WAL are missing here")
+                "at least \(end.lsn.behind(seen.lsn)) bytes of the source cluster's WAL are "
+                    + "missing on this cluster")
         }
         if look.server?.isPrimary != true {
             losses += look.doubts.map { "the source cluster may still accept writes (\($0))" }

@@ -11,7 +11,7 @@ extension Node {
             return "its system identifier is \(server.systemIdentifier), and this cluster's is \(system)"
         }
         return "it runs PostgreSQL \(major) with another system identifier, as after a major upgrade. "
-            + "`matriarch upgrade --to \(major)` clones it again"
+            + "`matriarch upgrade --to \(major)` clones the source cluster again"
     }
 
     var otherSystemAtSource: String? { leadership?.source.last?.view.server.flatMap(otherSystem) }
@@ -28,7 +28,7 @@ extension Node {
                     + "had a major upgrade, run `matriarch upgrade` instead")
         }
         return otherSystemAtSource.map {
-            .refused("the source cluster does not have this cluster's data: \($0)")
+            .refused("the source cluster is not the cluster that this one was cloned from: \($0)")
         }
     }
 

@@ -26,7 +26,8 @@ public struct SourceLogin: Hashable, Codable, Sendable {
 
 /// What the document says of the source of a standby cluster (protocol: Standby clusters).
 public struct StandbySource: Hashable, Codable, Sendable {
-    public static let refusal = "a standby cluster takes no writes until `matriarch cluster promote`"
+    public static let refusal =
+        "a standby cluster accepts no writes until you run `matriarch cluster promote`"
     public static let slotPrefix = "standby_"
 
     /// How the name of the slot ends that the cluster with this identifier keeps at its source.

@@ -9,9 +9,9 @@ extension Rule {
         why: "A cluster that has standby_source set but does not follow that source refuses writes, "
             + "to prevent a split brain.",
         remedy:
-            "to follow the source cluster, run `matriarch cluster demote`. To accept writes on this "
-            + "cluster, make sure that the other site accepts none, then remove standby_source and "
-            + "restart the agents on which it was set",
+            "to follow the source cluster, run `matriarch cluster demote`. To accept writes on "
+            + "this cluster instead, first make sure that the other site accepts no writes. Then "
+            + "remove standby_source and restart the agents on which it was set",
         applies: { node in
             // Another member's setting stops no primary that runs.
             node.isLeader && (node.armedEpoch == nil || node.namesUnfollowedSource)
@@ -21,8 +21,8 @@ extension Rule {
 
     static let recordFormerSource = Rule(
         name: "record-former-source",
-        why: "A promoted cluster records its former source cluster, to tell an old standby_source "
-            + "setting from a new one.",
+        why: "A promoted cluster remembers its former source cluster, so that a leftover "
+            + "standby_source does not block writes.",
         applies: { $0.isLeader && $0.nextFormerSource != nil && $0.isOpen && $0.raft.canPropose },
         action: { node in node.nextFormerSource.map { .propose($0.document, $0.text) } ?? .wait(nil) })
 }
@@ -67,12 +67,20 @@ extension Node {
         guard var document, document.source == nil else { return nil }
         if isPartnerGone {
             document.partner = nil
-            return (document, "the other site has not answered for a week, and is no longer checked")
+            return (
+                document,
+                "the other site has not answered for a week, so this cluster no longer checks "
+                    + "whether that site accepts writes"
+            )
         }
         if document.lacksFormerSource {
             guard namedSources.allSatisfy({ $0 != nil }) else { return nil }
             document.formerSource = hostsToExempt()
-            return (document, "the hosts of the former source cluster were recorded")
+            return (
+                document,
+                "the hosts of the former source cluster were recorded, so that a leftover "
+                    + "standby_source setting does not block writes"
+            )
         }
         guard let exempt = document.formerSource, !exempt.allSatisfy((settings.source?.hosts ?? []).contains),
             document.members.allSatisfy({ $0.kind != .data || $0.id == me || report(of: $0.id) != nil })
@@ -96,8 +104,8 @@ extension Node {
         }
         guard let member = namesUnfollowedSource ? me : other?.member else { return nil }
         if member == me, let successor = partner.successor {
-            return "\(successor) in standby_source was promoted and accepts writes: this cluster "
-                + "refuses writes, to prevent a split brain"
+            return "the host \(successor) in standby_source was promoted and accepts writes, so this "
+                + "cluster refuses writes, to prevent a split brain"
         }
         return "standby_source is set on \(member), but the cluster is not demoted: this cluster "
             + "refuses writes, to prevent a split brain"

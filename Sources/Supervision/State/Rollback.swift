@@ -33,28 +33,31 @@ public struct RollbackVerdict: Hashable, Codable, Sendable {
 extension Rule {
     static let rolledBackFence = Rule(
         name: "rolled-back-fence",
-        why: "A member restored to an older state may have forgotten its votes, so its Postgres is killed.",
+        why: "This member was restored to an older state, as from a snapshot. Its Postgres is killed "
+            + "to prevent a split brain.",
         applies: { $0.rollback.isRolledBack && $0.isAlive },
-        action: { _ in .kill("this member was restored to an older state") })
+        action: { _ in .kill("this member was restored to an older state, as from a snapshot") })
 
     static let rolledBack = Rule(
         name: "rolled-back",
-        why: "A member that was restored to an older state must be admitted to the cluster again.",
+        why: "A member that was restored to an older state, as from a snapshot, must be admitted "
+            + "again by the leader.",
         remedy: Node.rollbackRemedy,
         applies: { $0.rollback.isRolledBack },
         action: { node in
             if node.isStopping { return node.farewell }
             if node.rollback.verdict?.isLed == true { return .startOver }
             return .wait(
-                "this member was restored to an older state, and there is no leader to admit it again")
+                "this member was restored to an older state, as from a snapshot. Only a leader "
+                    + "can admit it to the cluster again, and there is no leader")
         })
 }
 
 /// Detects that a member came back with an older state (protocol: Rolled back).
 extension Node {
     fileprivate static let rollbackRemedy =
-        "start the other members: their leader admits a restored member again. If too few voters are left "
-        + "to elect one, run `matriarch quorum force`"
+        "start the other members, so that they elect a leader, which admits the restored member "
+        + "again. If too few voters are left for an election, run `matriarch quorum force`"
 
     /// How far the member's state file was seen to get; nil when it was never heard.
     public func witnessed(of member: MemberID) -> UInt64? {
@@ -110,8 +113,8 @@ extension Node {
         let names = restored.map(\.name).joined(separator: ", ")
         return .init(
             reason:
-                "\(names) can't vote after being restored to an older state: other members have seen a "
-                + "newer state file for the same member",
+                "\(names) can't vote after being restored to an older state, as from a snapshot. "
+                + "The state file is older than the one that other members have seen",
             remedy: Node.rollbackRemedy)
     }
 
@@ -151,9 +154,9 @@ extension Node {
         rollback.accept(verdict)
         record(
             .rolledBack, .alarm,
-            "\(sender.member) has seen version \(verdict.reached) of this member's state file, "
-                + "but this member started with version \(store.ledger.began). This member was "
-                + "restored to an older state, and must not vote in that state"
+            "this member was restored to an older state, as from a snapshot, and must not vote "
+                + "until it is admitted again. It started with version \(store.ledger.began) of its "
+                + "state file, but \(sender.member) has already seen version \(verdict.reached)"
         )
         persist()
     }

@@ -40,7 +40,13 @@ struct StateStore: Sendable {
     }
 
     func checkInvariants(term: Term) {
-        invariant(data.frozenTerm <= term, "frozen for term \(data.frozenTerm), which is ahead of \(term)")
-        invariant(ledger.dataToken <= ledger.issued, "the data record waits for a write that was never begun")
+        invariant(
+            data.frozenTerm <= term,
+            "internal error: replication was stopped for election term \(data.frozenTerm), but the "
+                + "current term is only \(term)")
+        invariant(
+            ledger.dataToken <= ledger.issued,
+            "internal error: the agent is waiting for a write to its state file that was never "
+                + "started")
     }
 }

@@ -105,6 +105,7 @@ extension Node {
         if able.contains(where: canLeadOn) { return "the switchover timed out" }
         let left = document?.voters.all.filter { $0 != me && isReachable($0) }.map(\.name) ?? []
         let names = left.isEmpty ? "none" : left.joined(separator: ", ")
-        return "the other voters that can be reached (\(names)) are not a majority"
+        return "the remaining voters could not elect a new primary, because fewer than a majority are "
+            + "reachable (reachable: \(names))"
     }
 }

@@ -47,7 +47,8 @@ struct Obstacle: Sendable {
             member.id == document.primary?.member ? "\(member.id) is the primary already" : nil
         },
         Obstacle { _, member, _ in
-            member.kind == .witness ? "\(member.id) is a \(member.kindName): it holds no data" : nil
+            member.kind == .witness
+                ? "\(member.id) is a \(member.kindName) and has no data, so it can't become the primary" : nil
         },
         Obstacle { _, member, document in
             if member.region == document.primaryRegion { return nil }
@@ -56,11 +57,12 @@ struct Obstacle: Sendable {
         },
         Obstacle { _, member, _ in
             guard member.neverLeads, member.kind != .witness else { return nil }
-            return "\(member.id) is tagged nofailover or priority=0"
+            return "\(member.id) is tagged nofailover or priority=0, so it can't become the primary"
         },
         Obstacle(.unlessNamed) { _, member, document in
             if document.voters.contains(member.id) || member.isLeaving || document.bars(member) { return nil }
-            return "\(member.id) is not a voter (`matriarch switchover --to \(member.id)` makes it one)"
+            return "\(member.id) is not a voter (`matriarch switchover --to \(member.id)` makes it a "
+                + "voter)"
         }.passing { _, member, document in document.reasonNotToVote(member.id) == nil },
         Obstacle { _, member, document in
             if document.voters.contains(member.id) || !member.isLeaving { return nil }
@@ -94,8 +96,8 @@ struct Obstacle: Sendable {
             else { return nil }
             if document.isSpareInZone(member) {
                 return
-                    "\(member.id) is not a synchronous standby, because commits must reach a standby "
-                    + "in another zone"
+                    "\(member.id) is not a synchronous standby, because commits must reach a "
+                    + "standby outside the primary's zone"
             }
             return "\(member.id) is not a synchronous standby yet: acknowledged writes could be lost"
         }.passing { _, member, document in !member.tags.contains("nosync") && !document.isSpareInZone(member)

@@ -135,8 +135,16 @@ struct Switchover: Sendable {
     }
 
     func checkInvariants(isLeader: Bool) {
-        invariant(isLeader || run == nil, "a switchover runs on a member that does not lead")
-        invariant(run?.drainsUntil == nil || isClosed, "sessions drain while new clients are let in")
-        invariant(finalOnRelease == nil, "the end of the WAL is announced outside a release")
+        invariant(
+            isLeader || run == nil,
+            "internal error: a switchover is running on a member that is not the leader")
+        invariant(
+            run?.drainsUntil == nil || isClosed,
+            "internal error: a switchover is waiting for sessions to finish, but still accepts new "
+                + "clients")
+        invariant(
+            finalOnRelease == nil,
+            "internal error: the final WAL position is set, but no handover of the leadership is "
+                + "under way")
     }
 }

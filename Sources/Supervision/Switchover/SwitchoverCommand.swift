@@ -28,7 +28,7 @@ extension Node {
         }
         let region = region ?? document.primaryRegion
         if isPaused {
-            let reason = "the cluster is paused: no member is promoted before `matriarch resume`"
+            let reason = "the cluster is paused: no member is promoted before you run `matriarch resume`"
             return .refused(reason)
         }
         if let reason = switchoverBlocked(document) { return .tryAgain(reason) }
@@ -66,9 +66,10 @@ extension Node {
 
     private func steps(to target: MemberID, _ document: ClusterDocument) -> [AnswerLine] {
         let isMoving = document.member(target)?.region != document.primaryRegion
-        var steps = ["checkpoint on \(me), while clients continue to write"]
+        var steps = ["run a checkpoint on \(me), while clients continue to write"]
         if isMoving, document.durability.isQuorum {
-            steps.insert("commits on \(me) wait for standbys in the region of \(target)", at: 0)
+            steps.insert(
+                "make commits on \(me) wait for synchronous standbys in the region of \(target)", at: 0)
         }
         let votes = isMoving ? moveSteps(target, document) : loanSteps(target, document).map(AnswerLine.plain)
         let rest = [
@@ -88,7 +89,9 @@ extension Node {
         return steps.map(AnswerLine.plain) + votes + rest.map(AnswerLine.plain)
             + ([reindexing].compactMap { $0 } + changes).map(AnswerLine.warning)
             + copies.map {
-                .warning("\($0.id) must restart its clone or rewind if it is copying from \(me) or \(target)")
+                .warning(
+                    "if \($0.id) is being cloned or rewound from \(me) or \(target), that work will "
+                        + "have to start again")
             }
     }
 
@@ -132,7 +135,8 @@ extension Node {
 
     private func switchoverBlocked(_ document: ClusterDocument) -> String? {
         if !writesAsPrimary || !isOpen {
-            return "\(me) does not accept writes as primary yet (rule \(decision.rule))"
+            return "\(me) does not accept writes as primary yet (its agent is at the step "
+                + "'\(decision.rule)'; see `matriarch explain`)"
         }
         if switchover.isRunning || document.switchover != nil { return "a switchover is under way" }
         if document.isUpgradeUndecided { return "an upgrade is under way" }

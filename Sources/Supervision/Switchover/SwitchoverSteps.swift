@@ -3,7 +3,8 @@ import Consensus
 extension Rule {
     static let switchoverOvertaken = Rule(
         name: "switchover-overtaken",
-        why: "A switchover that was requested in an earlier term, or already tried, is not carried out.",
+        why: "A switchover is not carried out if it was requested before the last leader election, or "
+            + "has already been tried.",
         applies: { node in
             guard node.writesAsPrimary, let intent = node.document?.switchover else { return false }
             return intent.term != node.raft.term || intent.from != node.me
@@ -14,7 +15,9 @@ extension Rule {
             document.switchover = node.inheritedMove
             return .propose(
                 document,
-                document.switchover.map { "the region move to \($0.target) continues" }
+                document.switchover.map {
+                    "the move of the primary to \($0.target) in another region continues"
+                }
                     ?? "an unfinished switchover was cancelled")
         })
 
@@ -50,7 +53,8 @@ extension Rule {
 
     static let switchoverAwaitTarget = Rule(
         name: "switchover-await-target",
-        why: "The target must be streaming and have the latest cluster document before the primary stops.",
+        why: "The primary stops only when the switchover target is streaming and has the latest "
+            + "cluster configuration.",
         applies: { node in
             guard let run = node.switchover.run, !run.isClosed else { return false }
             if node.report(of: run.target)?.report.streaming != true { return true }
@@ -66,7 +70,8 @@ extension Rule {
         action: {
             let target = $0.switchover.run?.target.name ?? ""
             return .wait(
-                "waiting for \(target) to stream, to be eligible and to receive the latest cluster document")
+                "waiting until \(target) is streaming, is able to take over and has the latest "
+                    + "cluster configuration")
         })
 
     static let switchoverClose = Rule(
@@ -75,7 +80,9 @@ extension Rule {
         applies: { $0.switchover.run?.isClosed == false }, action: { _ in .closeClients })
 
     static let switchoverStop = Rule(
-        name: "switchover-stop", why: "A fast shutdown sends all remaining WAL to the standbys.",
+        name: "switchover-stop",
+        why: "The primary is stopped with a fast shutdown, which sends all remaining WAL to the "
+            + "standbys.",
         applies: { $0.switchover.run?.isStopped == false && $0.isAlive },
         action: { node in
             let (drain, left) = (node.restOfDrain ?? node.settings.drainTimeout, node.standbysLeftBehind)
@@ -89,13 +96,13 @@ extension Rule {
     static let switchoverKill = Rule(
         name: "switchover-kill",
         why:
-            "The guard has cut a slow shutdown short, and must confirm that no Postgres process "
-            + "can still run.",
+            "The shutdown took too long, so Postgres is killed. The switchover continues once no "
+            + "Postgres process can run.",
         applies: { node in
             node.switchover.run?.phase == .closed && node.isAlive && node.armedEpoch == nil && !node.isDoomed
                 && !node.isUnkillable
         },
-        action: { _ in .kill("its shutdown is too slow, and the switchover does not wait for it") })
+        action: { _ in .kill("the shutdown of Postgres took too long for the switchover") })
 
     static let switchoverStopped = Rule(
         name: "switchover-stopped",
@@ -105,7 +112,9 @@ extension Rule {
     )
 
     static let switchoverRelease = Rule(
-        name: "switchover-release", why: "The old primary gives up the leadership only after it is fenced.",
+        name: "switchover-release",
+        why: "The old primary gives up the leadership only when it is certain that its Postgres can't "
+            + "accept writes.",
         applies: { $0.switchover.isStopped && $0.armedEpoch == nil && $0.isLeader },
         action: { node in
             let target = node.switchover.run?.target

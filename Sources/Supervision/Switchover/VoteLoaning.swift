@@ -3,7 +3,8 @@ import Consensus
 extension Rule {
     static let lendVote = Rule(
         name: "lend-vote",
-        why: "Only a voter can be elected, so the target of the switchover gets another member's vote.",
+        why: "Only a voter can become the primary, so the switchover target is made a voter in place "
+            + "of another member.",
         applies: { $0.isLoanWanted },
         action: { node in
             guard var document = node.document, let target = node.switchover.run?.target,
@@ -87,8 +88,8 @@ extension Node {
         guard let voters = voters(lendingTo: target, in: document) else { return [] }
         let givers = document.voters.current.filter { !voters.contains($0) }.map(\.name)
         let line =
-            "\(target) gets the vote of \(givers.joined(separator: ", ")), because only a voter "
-            + "can be primary"
+            "\(target) becomes a voter in place of \(givers.joined(separator: ", ")), because "
+            + "only a voter can be primary"
         guard !Voters(voters).isMajority({ $0 != target }) else { return [line] }
         return [
             line,
@@ -131,14 +132,15 @@ extension Node {
         else { return nil }
         if let home = loan.region, document.voters.isJoint, let region = document.member(loan.target)?.region
         {
-            return "there is no leader: the leadership was moving between \(home) and \(region), and a "
-                + "majority in each region must agree. The move continues when the regions can reach each "
-                + "other; if one is gone for good, use `matriarch quorum force`"
+            return "there is no leader, because a move of the primary between the regions \(home) and "
+                + "\(region) was interrupted. An election now needs a majority in each region. The "
+                + "move continues when the regions can reach each other. If one region is gone for "
+                + "good, use `matriarch quorum force`"
         }
         guard !document.voters.isMajority({ $0 != loan.target }) else { return nil }
         return
-            "there is no leader, and none can be elected without \(loan.target), which was given a vote "
-            + "for a switchover: bring \(loan.target) back; if it is gone for good, run "
+            "there is no leader, and none can be elected without \(loan.target), which was made "
+            + "a voter for a switchover. Bring \(loan.target) back. If it is gone for good, run "
             + "`matriarch quorum force` on another member"
     }
 }

@@ -3,7 +3,8 @@ import Consensus
 extension Rule {
     static let collapseDurability = Rule(
         name: "collapse-durability",
-        why: "No synchronous standby answers, so the primary, which has every write, continues alone.",
+        why: "No synchronous standby answers, so the primary continues without one. The primary "
+            + "itself has every acknowledged write.",
         applies: { $0.mayChangeDurability && $0.mustCollapse },
         action: { node in
             guard let document = node.document else { return .wait(nil) }
@@ -22,7 +23,8 @@ extension Rule {
     static let changeDurability = Rule(
         name: "change-durability",
         why:
-            "Streaming standbys with valid data become synchronous; lost standbys stop being so.",
+            "Standbys that stream and have valid data are made synchronous. Lost standbys are "
+            + "removed from the synchronous set.",
         applies: { node in
             node.mayChangeDurability && node.jobs.background == nil && !node.isAboutToOpen()
                 && node.document?.voters.isJoint == false
@@ -228,7 +230,8 @@ extension Node {
     private func withoutStandby(_ primary: MemberID) -> String {
         "no synchronous standby answers \(primary): "
             + (document?.leastAcknowledgements == 0
-                ? "commits are not replicated synchronously, and a failover must wait for this member"
+                ? "commits are not replicated synchronously, so no automatic failover is possible "
+                    + "while \(primary) is down"
                 : "commits are blocked until a standby answers")
     }
 

@@ -31,7 +31,9 @@ extension Node {
         if isPaused { return .refused("the cluster is paused: run `matriarch resume` first") }
         if let refusal = refusalToEndPause(of: document.members.map(\.id)) { return refusal }
         if let failure = archiving.failure {
-            return .refused("the upgrade would lose WAL that is not archived: \(failure)")
+            return .refused(
+                "the upgrade would lose WAL that is not archived yet, because archiving is failing: "
+                    + "\(failure)")
         }
         if isFormerWALUnarchived { return .tryAgain("the WAL of a former primary is still being archived") }
         guard isOpen, isClusterSettled, let system = document.systemIdentifier,
@@ -99,15 +101,15 @@ extension Node {
             }
             return upgrade.awaited.contains(member.id)
                 ? "\(member.id) is upgraded by hard-linking its own data files, and then follows the primary"
-                : "\(member.id) is not waited for during the upgrade. Unless it has received all WAL, "
-                    + "it will be cloned again"
+                : "\(member.id) is not waited for during the upgrade. If it has not received all "
+                    + "WAL by then, it will be cloned again"
         }
         let wayBack =
             "no standby can be spared to keep the old data: once PostgreSQL \(upgrade.to) has "
             + "started, the only way to roll back is to restore a backup taken before the upgrade"
         return [
-            "new client connections are held while \(me) runs pg_upgrade --link from \(upgrade.from) "
-                + "to \(upgrade.to)"
+            "new client connections must wait while \(me) runs pg_upgrade --link from "
+                + "\(upgrade.from) to \(upgrade.to)"
         ]
             + standbys + (upgrade.reserve == nil ? [wayBack] : [])
     }
@@ -154,7 +156,8 @@ extension Node {
         let lines = [
             "every write that PostgreSQL \(upgrade.to) has accepted since the upgrade is lost",
             "\(upgrade.reserve?.name ?? "") becomes the primary with PostgreSQL \(upgrade.from)",
-            "the other members are cloned from that primary, which has no standby until a clone is complete",
+            "the other members are cloned from the new primary, which has no standby until the "
+                + "first clone is complete",
         ]
         return CommandAnswer(verdict: .accepted, lines: lines, target: upgrade.reserve)
     }
@@ -180,8 +183,8 @@ extension Node {
         }
         if !upgrade.isTended, let failure = upgrading.tendingFailure {
             warnings.append(
-                "the last step after the change of PostgreSQL version failed, and will be tried "
-                    + "again: \(failure)")
+                "updating the planner statistics or the backup repository after the change of "
+                    + "PostgreSQL version failed, and will be tried again: \(failure)")
         } else if upgrade.isInForce, !upgrade.isTended {
             warnings.append(
                 "the planner's statistics are being gathered: queries may be slow until that is done")

@@ -9,7 +9,8 @@ extension Rule {
         action: { $0.mayTry(.undoUpgrade) ? $0.orderForStage(.undo) : .wait($0.failureText) })
 
     static let tidyUpgrade = Rule(
-        name: "tidy-upgrade", why: "The files of an upgrade are removed when no member needs them any more.",
+        name: "tidy-upgrade",
+        why: "The files left over from an upgrade are removed when no member needs them any more.",
         applies: { $0.areUpgradeFilesSpent && $0.jobs.upgrade == nil && $0.mayTry(.tidyUpgrade) },
         action: { $0.orderForStage(.tidy) })
 
@@ -23,7 +24,7 @@ extension Rule {
             if node.isAlive {
                 return node.hasReplayedOldWAL
                     ? .order(.stop(bound: node.settings.stopTimeout, isPatient: true))
-                    : .wait("local WAL is being replayed")
+                    : .wait("this standby is replaying the remaining WAL of the old PostgreSQL version")
             }
             if upgrade.phase == .converting { return .wait(upgrade.summary) }
             return node.upgradeOrder(.relink(from: upgrade.member))
@@ -34,7 +35,8 @@ extension Rule {
         why: "Postgres is not started or promoted while an upgrade or its rollback is still "
             + "switching between versions.",
         remedy:
-            "if a majority of the voters is not up, bring them back; otherwise the upgrade ends by itself",
+            "wait: the upgrade ends by itself if a majority of the voters is up. If too many "
+            + "voters are down, bring them back",
         applies: { ($0.isHeldForUpgrade || $0.isDataBarred) && !killUnarmed.applies($0) },
         action: { .wait($0.view.upgrade?.summary) })
 
@@ -74,7 +76,11 @@ extension Rule {
         name: "keep-reserve",
         why: "One standby stays stopped and keeps the old data for `matriarch upgrade rollback`.",
         applies: { $0.isReserve && !$0.isLeader },
-        action: { .wait($0.upgradeRefusal ?? $0.postgres.report?.unusable ?? "its data can't be read") })
+        action: {
+            .wait(
+                $0.upgradeRefusal ?? $0.postgres.report?.unusable
+                    ?? "this member's data directory can't be read")
+        })
 
     static let cloneOtherSystem = Rule(
         name: "clone-other-system", why: "A member that missed an upgrade or a rollback is cloned again.",

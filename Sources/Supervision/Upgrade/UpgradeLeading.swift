@@ -17,7 +17,7 @@ extension Rule {
             case .prepare, .install, .undo, .tend, .tidy: return false
             }
         },
-        action: { .cancelOrder($0.upgradeObstacle ?? "the upgrade is not continuing on this member") })
+        action: { .cancelOrder($0.upgradeObstacle ?? "the upgrade was interrupted on this member") })
 
     static let abandonUpgrade = Rule(
         name: "abandon-upgrade",
@@ -38,7 +38,9 @@ extension Rule {
         action: { $0.upgradeOrder(.prepare) })
 
     static let holdClients = Rule(
-        name: "hold-clients", why: "The upgrade is prepared, so all members hold new client connections.",
+        name: "hold-clients",
+        why: "The upgrade is prepared, so new client connections are made to wait on all members "
+            + "before the primary stops.",
         applies: { node in
             node.ledUpgrade?.phase == .preparing && node.upgradeStage?.step == .prepared
                 && node.jobs.upgrade == nil && node.raft.canPropose && !node.awaitsRestartingStandby
@@ -60,7 +62,9 @@ extension Rule {
         })
 
     static let beginConversion = Rule(
-        name: "begin-conversion", why: "pg_upgrade begins when the standbys have all of the old WAL.",
+        name: "begin-conversion",
+        why: "pg_upgrade is started only when the standbys have received all WAL of the old "
+            + "PostgreSQL version.",
         applies: { $0.ledUpgrade?.phase == .stopping && $0.raft.canPropose && $0.standbysBehindStop.isEmpty },
         action: { node in
             node.advanceUpgrade(to: .converting) { $0.stoppedAt = node.postgres.report?.settled }
@@ -229,9 +233,12 @@ extension Node {
             return "\(reserve) no longer has the old data"
         }
         if record.neverLeads || record.isLeaving || record.region != document.primaryRegion {
-            return "\(reserve), which keeps the old data, may not become the primary"
+            return "\(reserve), which keeps the old data, is not allowed to become the primary: check "
+                + "its tags and its region, and whether it is being removed"
         }
         return document.voters.current.contains(reserve) && !document.voters.isJoint
-            ? nil : "\(reserve), which keeps the old data, has no vote"
+            ? nil
+            : "\(reserve), which keeps the old data, can't become the primary, because it is not a "
+                + "voter or the voters are being changed"
     }
 }

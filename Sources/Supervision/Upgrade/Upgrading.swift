@@ -176,16 +176,17 @@ extension UpgradeStatus {
         let name = "the upgrade to PostgreSQL \(to)"
         switch phase {
         case .preparing: return "\(name) is being prepared; clients can still write"
-        case .stopping: return "new client connections are held, and the primary is stopping for \(name)"
+        case .stopping: return "the primary is stopping for \(name), and new client connections must wait"
         case .converting: return "pg_upgrade is running on the primary"
-        case .relinking: return "the standbys are linking their data files for PostgreSQL \(to)"
+        case .relinking: return "the standbys are hard-linking their data files for PostgreSQL \(to)"
         case .switched:
             return (failure.map { "the rollback was abandoned: \($0); " } ?? "")
                 + "the cluster is on PostgreSQL \(to)"
         case .finished: return "\(name) is finished"
         case .abandoned: return "\(name) was abandoned (no write is lost): \(failure ?? "")"
         case .rollingBack:
-            return "new client connections are held, and the primary is stopping for the rollback"
+            return "the primary is stopping for the rollback of the upgrade, and new client connections "
+                + "must wait"
         case .rolledBack: return "\(name) was rolled back: the cluster is on PostgreSQL \(from)"
         }
     }

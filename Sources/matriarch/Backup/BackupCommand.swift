@@ -36,7 +36,7 @@ struct BackupCommand: Subcommand {
         guard code == .unreachable, hasBegun else { return code }
         return fail(
             code,
-            "if the backup had started, the primary continues it or resumes it later: see "
-                + "`matriarch backup list` on any member")
+            "the backup may have started. If so, the primary continues it, or resumes it later: "
+                + "check with `matriarch backup list` on any member")
     }
 }

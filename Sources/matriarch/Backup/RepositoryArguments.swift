@@ -171,7 +171,7 @@ struct RepositoryArguments {
             lines == nil ? Problem(description: "the environment's S3 keys: \(why)") : bad(.s3KeyFile, why)
         }
         guard !key.isEmpty, !secret.isEmpty else {
-            let other = lines == nil ? "" : ", or the key id and the secret on two lines"
+            let other = lines == nil ? "" : ", or else two lines with the key id and the secret key"
             throw problem("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are both needed\(other)")
         }
         guard values["AWS_SESSION_TOKEN", default: ""].isEmpty else {

@@ -86,7 +86,8 @@ struct RepositoryCommand: Subcommand {
         if let text = invocation[.at] {
             let time = text.wholeMatch(of: #/([01]?[0-9]|2[0-3]):([0-5][0-9])/#)
             guard time != nil || text == "any" else {
-                throw Problem(description: "--at \(text): must be a time in UTC such as 02:30, or any")
+                throw Problem(
+                    description: "--at \(text): must be a time in UTC such as 02:30, or the word 'any'")
             }
             request.minuteOfDay = time.map { (Int($0.1) ?? 0) * 60 + (Int($0.2) ?? 0) } ?? -1
         }

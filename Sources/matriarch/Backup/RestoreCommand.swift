@@ -46,7 +46,7 @@ struct RestoreCommand: Subcommand {
 
     private func restore(_ request: RestoreRequest) throws {
         guard configuration.nodeKind == .data else {
-            throw BackupError("this node is a \(configuration.nodeKind): use a data node")
+            throw BackupError("this node is a \(configuration.nodeKind): run the restore on a data node")
         }
         if case .time(let time) = request.target {
             conversation.tell(
@@ -101,16 +101,17 @@ struct RestoreCommand: Subcommand {
         let state = ["state.a", "state.b"].map { "\(configuration.stateDirectory)/\($0)" }
         if let file = state.first(where: Files.exists) {
             throw BackupError(
-                "a new cluster needs an empty node, but matriarchd has run here (\(file)). If this node is "
-                    + "not a member of any cluster, stop matriarchd and move state.a and state.b away")
+                "a new cluster needs an empty node, but matriarchd has run here (\(file)). If "
+                    + "this node is not a member of any cluster, stop matriarchd and move the files "
+                    + "state.a and state.b out of that directory")
         }
         for directory in [configuration.dataDirectory, configuration.dataDirectory + ".adopted"] {
             try RestoreDestination(directory).checkEmpty()
         }
         guard configuration.bootstrapExpect == 1 else {
             let advice =
-                "the new cluster starts on this node alone, and the other nodes join later: set "
-                + "bootstrap_expect = 1 here"
+                "set bootstrap_expect = 1 here, because the new cluster starts on this node "
+                + "alone. The other nodes join later"
             throw Problem(description: advice, code: .configuration)
         }
     }
@@ -188,8 +189,10 @@ struct RestoreCommand: Subcommand {
         let plan = chosen.plan
         if let why = chosen.catalog.noteFailure, request.repository != nil {
             Transcript.complain(
-                "warning: \(why); the access rules are taken from the backup, and the chosen "
-                    + "timeline may belong to a copy of the cluster\n"
+                "warning: could not read the cluster information that Matriarch keeps in the "
+                    + "repository (\(why)). The access rules are therefore taken from the backup. "
+                    + "Check the timeline: it may belong to a copy of the cluster, not to the "
+                    + "original\n"
             )
         }
         if let damage = plan.damage { Transcript.complain("warning: \(damage)\n") }
@@ -204,8 +207,8 @@ struct RestoreCommand: Subcommand {
             isDryRun: invocation.has(.dryRun))
         conversation.tell(
             "\(receipt.isDryRun ? "would restore" : "restoring") backup \(plan.backup) "
-                + "(\(plan.bytes.byteSize)) "
-                + "into \(destination.path), with WAL up to \(plan.goal) on timeline \(plan.timeline)")
+                + "(\(plan.bytes.byteSize)) into \(destination.path); WAL is replayed up to "
+                + "\(plan.goal) on timeline \(plan.timeline)")
         if !receipt.isDryRun {
             let restore = Restore(
                 plan, from: chosen.tool, into: destination.path, for: request.copy == nil ? .cluster : .copy)
@@ -247,7 +250,8 @@ struct RestoreCommand: Subcommand {
             "connect:  psql -h 127.0.0.1 -p \(port) -U \(configuration.operatorRole.shellWord) postgres",
         ] + (copy.socketDirectory == nil ? [] : ["or, without a password:  sudo -u \(user) \(local)"]) + [
             "stop it:  sudo -u \(user) \(copy.controlProgram.shellWord) stop -D \(path)",
-            "then remove \(path); its log is \(copy.logFile.shellWord)",
+            "after stopping it, remove the directory \(path). The Postgres log is "
+                + "\(copy.logFile.shellWord)",
         ]
     }
 
@@ -257,7 +261,7 @@ struct RestoreCommand: Subcommand {
         try Restore.finish(in: configuration.dataDirectory + ".adopted")
         return notes + [
             "now start matriarchd on this node, and then on the other members, which join the new cluster",
-            "the new cluster needs its own backup repository: leave the old repository unchanged",
+            "set up a new backup repository for the new cluster, and leave the old repository unchanged",
         ]
     }
 }

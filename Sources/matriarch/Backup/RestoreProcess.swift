@@ -35,7 +35,7 @@ struct RestoreProcess {
             return
         }
         guard let owner = ServiceUser(uid: AgentUser(of: configuration).uid), owner.uid != 0 else {
-            throw BackupError("Postgres does not run as root: run this as the user that runs matriarchd")
+            throw BackupError("Postgres can't run as root: run this command as the user that runs matriarchd")
         }
         user = owner
         try user.become(mayReturn: true)

@@ -16,7 +16,7 @@ struct VerifyCommand: Subcommand {
                 if news.member != member { meter.tell("restore test on \(news.member)") }
                 if let progress = news.progress { meter.show(progress) }
                 if let refusal = news.refusal {
-                    meter.tell("\(news.member) gave up the restore test: \(refusal)")
+                    meter.tell("\(news.member) could not complete the restore test: \(refusal)")
                 }
                 member = news.member
             })

@@ -46,8 +46,8 @@ struct AccessCommand: Subcommand {
         if !away.isEmpty {
             let names = away.joined(separator: ", ")
             Transcript.complain(
-                "warning: not in force yet on \(names): an unreachable member applies the "
-                    + "change when it is back\n"
+                "warning: the change is not in force yet on \(names). An unreachable member "
+                    + "applies the change when it is back\n"
             )
         }
         return code

@@ -66,7 +66,9 @@ struct AccountCommand: Subcommand {
         case .databaseDrop: dropDatabase()
         case .attach: attach()
         case .detach: detach()
-        default: preconditionFailure("\(invocation.entry.name) is no command about accounts")
+        default:
+            preconditionFailure(
+                "internal error: \(invocation.entry.name) is not a command for users or databases")
         }
     }
 
@@ -153,7 +155,7 @@ struct AccountCommand: Subcommand {
         // The question goes to stderr, because stdout has one value with `--json`.
         Transcript.complain("Database \(name) and all its data will be dropped. Type yes to continue:\n")
         if readLine() == "yes" { return true }
-        warn("nothing was changed; type yes, or pass --yes")
+        warn("nothing was changed. To drop the database, repeat the command and type yes, or pass --yes")
         return false
     }
 
@@ -186,8 +188,8 @@ struct AccountCommand: Subcommand {
             }
             if configuration.proxyPoolerPort != 0 {
                 warn(
-                    "proxy_port routes to a connection pooler: add user and database \(name) to "
-                        + "the pooler's settings"
+                    "proxy_port routes to a connection pooler: add the user \(name) and the "
+                        + "database \(name) to the pooler's settings"
                 )
             }
             let url = ConnectionURL(
@@ -207,7 +209,8 @@ struct AccountCommand: Subcommand {
             let owner = Accounts.detachedName(name)
             endElsewhere(after: try perform(AccountRequest(.detach, name)))
             tell(
-                "\(app) is detached. Its database \(name) is kept, and is owned by \(owner)",
+                "The application \(app) was detached. Its database \(name) was kept, and is "
+                    + "owned by \(owner)",
                 .detached(app: app, database: name, owner: owner))
         }
     }

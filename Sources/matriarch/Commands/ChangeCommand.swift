@@ -52,7 +52,9 @@ struct ChangeCommand: Subcommand {
             return nil
         }
         if code == .done, let closing { conversation.tell(closing) }
-        let late = "not done within \(timeout.wholeSeconds) s, but the cluster keeps trying: "
+        let late =
+            "the change was not complete within \(timeout.wholeSeconds) s, but the cluster keeps "
+            + "trying: "
         return code ?? fail(poller.codeWhenLate, late + (told ?? "see `matriarch status`"))
     }
 

@@ -55,7 +55,7 @@ struct ConfigCommand: Subcommand {
         }
         let names = pending.filter(\.reachable).map(\.name).joined(separator: ", ")
         return
-            "TLS is \(security.tls.rawValue): waiting for "
+            "TLS is at the stage '\(security.tls.rawValue)': waiting for "
             + "\(names.isEmpty ? "the primary" : names) to apply the change"
     }
 

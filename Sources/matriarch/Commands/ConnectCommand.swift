@@ -43,8 +43,8 @@ struct ConnectCommand: Subcommand {
             return becomePsql(at: place)
         }
         warn(
-            "give psql the current password, \(elsewhere). `matriarch password rotate operator` "
-                + "sets a new password")
+            "give psql the current password, or run `matriarch password rotate operator` to set "
+                + "a new one. Alternatively, \(elsewhere)")
         unsetenv("PGPASSWORD")
         return becomePsql(at: place.filter { $0.key != "password" })
     }

@@ -26,7 +26,8 @@ struct DemoteCommand: Subcommand {
         let asks = StandardInput.isTerminal && !steps.warnings.isEmpty
         if !asks { steps.lines.forEach(conversation.tell) }
         guard !asks || conversation.isAgreed(to: steps.lines) else { return .refused }
-        var reply = ask(arguments, ifLate: "the cluster may already have been demoted: repeat the command")
+        var reply = ask(
+            arguments, ifLate: "the cluster may already have been demoted: repeat the command to find out")
         if invocation.wantsJSON { reply.value?.content.insert(contentsOf: steps.content, at: 0) }
         return reply.then { answer in
             if invocation.wantsJSON { StandardOutput.write(jsonOf: answer) }

@@ -25,24 +25,29 @@ struct DoctorCommand: Subcommand {
         for index in findings.indices where findings[index].node.isEmpty {
             findings[index].node = configuration.nodeName
         }
-        show(findings)
-        guard findings.contains(where: \.needsHands) else { return .done }
-        // On a terminal the verdict has just been printed below the findings.
-        if invocation.wantsJSON || !StandardOutput.isTerminal {
-            warn(DoctorView(findings: findings, screen: .current).verdict)
-        }
-        return .refused
+        return show(findings)
     }
 
-    private func show(_ findings: [Finding]) {
-        if invocation.wantsJSON { return StandardOutput.write(jsonOf: findings) }
-        StandardOutput.write(DoctorView(findings: findings, screen: .current).text)
+    /// Prints the findings, and the verdict once. A script gets the verdict of a failure on stderr.
+    private func show(_ findings: [Finding]) -> ExitCode {
+        let view = DoctorView(findings: findings, screen: .current)
+        let fails = findings.contains(where: \.needsHands)
+        let warns = fails && (invocation.wantsJSON || !StandardOutput.isTerminal)
+        if invocation.wantsJSON {
+            StandardOutput.write(jsonOf: findings)
+        } else {
+            // The verdict is the last line of the view.
+            let lines = view.text.dropLast().split(separator: "\n", omittingEmptySubsequences: false)
+            StandardOutput.write(lines.dropLast(warns ? 1 : 0).joined(separator: "\n") + "\n")
+        }
+        if warns { warn(view.verdict) }
+        return fails ? .refused : .done
     }
 
     private static func silence(_ code: ExitCode, _ reason: String) -> Finding {
         let remedy =
             code == .notPermitted
-            ? "run this as root or as the agent's user"
+            ? "run this command as root or as the agent's user"
             : "systemctl start matriarchd; journalctl -u matriarchd"
         return Finding(.alarm, "agent", reason, remedy: remedy)
     }
@@ -55,7 +60,7 @@ struct DoctorCommand: Subcommand {
         case .refused(let errors):
             return errors.map {
                 Finding(
-                    .alarm, "settings", "the agent would not start: \($0)",
+                    .alarm, "settings", "the agent would not start with these settings: \($0)",
                     remedy: "matriarchd --check-config")
             }
         }

@@ -168,7 +168,9 @@ struct FailoverCommand: Subcommand {
             if let line = reminder.line(after: waited, reason: lastReason) { conversation.tell(line) }
             return nil
         }
-        let late = "not finished within \(timeout.wholeSeconds) s, but the cluster keeps trying: "
+        let late =
+            "the change of primary was not finished within \(timeout.wholeSeconds) s, but the "
+            + "cluster keeps trying: "
         return outcome ?? (fail(poller.codeWhenLate, late + (lastReason ?? "see `matriarch status`")), nil)
     }
 

@@ -21,12 +21,12 @@ struct MemberChangeCommand: Subcommand {
     private var knowledge: [String] {
         [
             "The removed machine keeps its data, the cluster secret, the key of the agents' certificate",
-            "authority, both passwords and any secret in the access rules. Unless you trust it or erase it,",
-            "run these commands on a remaining member after the removal:",
+            "authority, the operator and replication passwords, and any secret in the access rules.",
+            "Unless you trust or erase that machine, run these commands on a remaining member afterwards:",
             "matriarch secret rotate",
             "matriarch password rotate replication",
             "matriarch password rotate operator",
-            "and change the secrets in the access rules (`matriarch access show`) where they are issued",
+            "Also change any secrets in the access rules (`matriarch access show`) at their issuer",
         ]
     }
 

@@ -94,7 +94,8 @@ struct ReleaseCommand: Subcommand {
             guard case .status(let status) = exit else {
                 return Outcome(
                     code: .refused,
-                    error: "matriarch: matriarchd --release: \(exit): run this command again\n")
+                    error: "matriarch: `matriarchd --release` was interrupted (\(exit)): run this "
+                        + "command again\n")
             }
             let lines = output.split(whereSeparator: \.isNewline).map(String.init)
             return Outcome(code: ExitCode(rawValue: status) ?? .refused, lines: lines, error: error)
