@@ -7,5 +7,5 @@ public func invariant(
     _ holds: @autoclosure () -> Bool, _ why: @autoclosure () -> String,
     file: StaticString = #fileID, line: UInt = #line
 ) {
-    if !holds() { fatalError("invariant broken: \(why())", file: file, line: line) }
+    if !holds() { fatalError("internal error: \(why())", file: file, line: line) }
 }

@@ -42,7 +42,7 @@ struct WriteQueue: Hashable, Sendable {
     mutating func done(_ token: UInt64) {
         invariant(
             token <= newest,
-            "internal error: Raft write \(token) was reported as on disk, but the last request is \(newest)")
+            "Raft write \(token) was reported as on disk, but the last request is \(newest)")
         while let first = pending.first, first.token <= token {
             known = first.mark
             pending.removeFirst()

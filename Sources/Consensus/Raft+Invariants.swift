@@ -10,41 +10,41 @@ extension Raft {
         let reached = Floor(term: hard.term, accepted: register.accepted, committed: register.committed)
         invariant(
             reached.term >= floor.term,
-            "internal error: the Raft term went back from \(floor.term) to \(reached.term)")
+            "the Raft term went back from \(floor.term) to \(reached.term)")
         invariant(
             reached.accepted >= floor.accepted,
-            "internal error: the accepted Raft version went back from \(floor.accepted)")
+            "the accepted Raft version went back from \(floor.accepted)")
         invariant(
             reached.committed >= floor.committed,
-            "internal error: the committed Raft version went back from \(floor.committed)")
+            "the committed Raft version went back from \(floor.committed)")
         invariant(
             reached.committed <= reached.accepted,
-            "internal error: Raft version \(reached.committed) was committed but not accepted")
+            "Raft version \(reached.committed) was committed but not accepted")
         invariant(
             reached.accepted.term <= hard.term,
-            "internal error: Raft version \(reached.accepted) is newer than the current term \(hard.term)")
+            "Raft version \(reached.accepted) is newer than the current term \(hard.term)")
         invariant(
             reached.accepted == .none || Generation(of: reached.accepted.term) == generation,
-            "internal error: Raft version \(reached.accepted) is not of the generation of term \(hard.term)")
+            "Raft version \(reached.accepted) is not of the generation of term \(hard.term)")
         invariant(
             (promise?.term ?? 0) <= hard.term,
-            "internal error: a Raft promise was made in a term after the current term \(hard.term)")
+            "a Raft promise was made in a term after the current term \(hard.term)")
         floor = reached
         switch role {
         case .follower: break
         case .candidate(let candidate):
             invariant(
                 candidate.isPreVote || hasOwnVote,
-                "internal error: the Raft candidate of term \(hard.term) has not voted for itself")
+                "the Raft candidate of term \(hard.term) has not voted for itself")
         case .leader:
             invariant(
-                hasOwnVote, "internal error: the Raft leader of term \(hard.term) has not voted for itself")
+                hasOwnVote, "the Raft leader of term \(hard.term) has not voted for itself")
             invariant(
                 releasedTerm < hard.term,
-                "internal error: this node is still the Raft leader of term \(hard.term), which it gave up")
+                "this node is still the Raft leader of term \(hard.term), which it gave up")
             invariant(
                 reached.accepted.term == hard.term,
-                "internal error: the Raft leader of term \(hard.term) has old version \(reached.accepted)"
+                "the Raft leader of term \(hard.term) has old version \(reached.accepted)"
             )
         }
     }

@@ -133,7 +133,7 @@ public struct Raft<Document: RegisterDocument>: Sendable {
 
     /// Takes one event; the caller carries the effects out in their order. The clock must not go back.
     public mutating func step(_ event: Event, at now: Instant) -> [Effect] {
-        invariant(now >= self.now, "internal error: the monotonic clock went back from \(self.now) to \(now)")
+        invariant(now >= self.now, "the monotonic clock went back from \(self.now) to \(now)")
         self.now = now
         handle(event)
         fireTimers()

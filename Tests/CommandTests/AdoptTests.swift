@@ -79,7 +79,7 @@ extension BadInput {
             try lone.node.configure(["peers": "127.0.0.9", "bootstrap_expect": "3"])
             let misset = try lone.node.command("adopt", old)
             #expect(misset.status == configurationExit, "\(misset.error)")
-            #expect(misset.error.contains("set bootstrap_expect = 1 here"), "\(misset.error)")
+            #expect(misset.error.contains("set bootstrap_expect = 1 on this node"), "\(misset.error)")
             #expect(Files.exists(old + "/PG_VERSION"))
             try lone.cluster.destroy()
         }

@@ -43,7 +43,7 @@ extension BadInput {
             for words in [["restart"], ["events", "--node"], ["member", "remove", "--dry-run"]] {
                 try expectFailure(lone.node, words + ["pg9"], 1, stranger)
             }
-            try expectFailure(lone.node, ["status", "--check", "--watch"], 64, "exclude each other")
+            try expectFailure(lone.node, ["status", "--check", "--watch"], 64, "can't be used together")
             let weak = ["config", "set", "synchronous_mode=quorum", "synchronous_commit=off"]
             try expectFailure(lone.node, weak, 1, "would have no effect")
             try lone.cluster.destroy()

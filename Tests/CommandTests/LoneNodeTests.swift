@@ -99,7 +99,7 @@ extension BadInput {
             let before = lone.node.log().count
             try lone.node.signalAgent(SIGUSR2)
             try lone.cluster.until("the new agent leads again") {
-                lone.node.log().dropFirst(before).contains("takes writes as primary")
+                lone.node.log().dropFirst(before).contains("accepts writes as primary")
             }
             try lone.cluster.until(lone.cluster.isWhole, within: LoneNode.timeout)
             #expect(try held.run("select pg_backend_pid()") == backend)
@@ -136,7 +136,7 @@ extension BadInput {
             let before = lone.node.log().count
             try lone.node.signalAgent(SIGUSR2)
             try lone.cluster.until("the refusal is logged") {
-                lone.node.log().dropFirst(before).contains("SIGUSR2: the binary on disk would not start")
+                lone.node.log().dropFirst(before).contains("SIGUSR2: the agent was not replaced")
             }
             #expect(try lone.node.view().writable)
             try lone.cluster.destroy()

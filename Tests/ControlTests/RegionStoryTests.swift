@@ -52,7 +52,7 @@ import Testing
 
     @Test func aMoveIsOverThoughCopiesElsewhereCount() {
         let lines = tell(RegionStory(to: "ams", target: "pg2", requested: requested), move)
-        #expect(lines.last == "The leadership is in ams: pg2 is primary")
+        #expect(lines.last == "The move to region ams is complete: pg2 is primary")
     }
 
     @Test func aFailoverToARegionIsToldAsAnyOther() {

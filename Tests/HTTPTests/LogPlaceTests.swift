@@ -33,7 +33,10 @@ import Testing
 
     @Test(arguments: [
         (WALAnswer.reached(LSN("0/5000148") ?? .zero), "HTTP/1.1 200", "0/5000148\n"),
-        (.late(LSN("0/5000000") ?? .zero), "HTTP/1.1 504", "timed out: this node is at 0/5000000\n"),
+        (
+            .late(LSN("0/5000000") ?? .zero), "HTTP/1.1 504",
+            "timed out: this node has only reached LSN 0/5000000\n"
+        ),
         (.unknown("Postgres is gone"), "HTTP/1.1 503", "Postgres is gone\n"),
     ])
     func aRequestWaitsForItsAnswerAndOthersDoNot(

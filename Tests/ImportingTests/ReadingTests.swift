@@ -21,10 +21,10 @@ import Testing
 
     @Test(arguments: [
         ("name: a\nb:\n\tc: SECRET", "/p:3:1: this is not YAML"), ("a: 'SECRET\n", "begins in line 1"),
-        ("name: *SECRET", "/p:1:7: no anchor"), ("name: !SECRET", "/p:1:7: Patroni knows no such tag"),
+        ("name: *SECRET", "/p:1:7: YAML reads"), ("name: !SECRET", "does not support this tag"),
         ("a: &a [*a]", "no anchor"), ("name: {{ host }}", "template"),
         ("name: a\n---\nb: 1", "/p:2:1: a second"),
-        ("a: {<<: 1}", "<< takes"), ("name: a\nb: \u{1}", "/p:2:4:"), ("# nothing", "it is empty"),
+        ("a: {<<: 1}", "<< must be"), ("name: a\nb: \u{1}", "/p:2:4:"), ("# nothing", "it is empty"),
         ("node_id=1", "key: value"), ("services: {}", "no scope"), ("a\0", "not a text file"),
     ])
     func aMistakeIsNamedWithItsPlace(text: String, words: String) {
@@ -34,9 +34,9 @@ import Testing
 
     @Test func depthAndAliasesHaveLimits() {
         func said(_ text: String) -> String { refusal { try Disk(["/p": text]).patroni() } }
-        #expect(said("a: " + String(repeating: "[", count: 100_000)).contains("more than 32 deep"))
+        #expect(said("a: " + String(repeating: "[", count: 100_000)).contains("32 levels deep"))
         let chain = (1...40).map { "a\($0): &a\($0) [*a\($0 - 1)]\n" }.joined()
-        #expect(said("a0: &a0 x\n" + chain).contains("more than 32 deep"))
+        #expect(said("a0: &a0 x\n" + chain).contains("32 levels deep"))
         let doubling = (1...20).map { "a\($0): &a\($0) [*a\($0 - 1), *a\($0 - 1)]\n" }.joined()
         #expect(said("a0: &a0 x\n" + doubling).contains("aliases written out"))
     }

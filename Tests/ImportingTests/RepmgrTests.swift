@@ -57,7 +57,7 @@ import Testing
     @Test(arguments: [
         ("node_id=1\nconninfo=host=a password=SECRET", "/r:2: a value with spaces"),
         ("conninfo='SECRET", "/r:1: the quote is not closed"), ("node_id=", "no value"),
-        ("include 'r'", "include itself"), ("include 'x'", "/x, which is not there"),
+        ("include 'r'", "include itself"), ("include 'x'", "/x, which does not exist"),
         ("", "not a repmgr.conf"),
     ])
     func aMistakeIsNamedWithItsLine(text: String, words: String) {

@@ -177,9 +177,9 @@ import Testing
             cp pg1.crt mixed.crt; cp pg2.key mixed.key; echo > empty.crt; cp pg1.key empty.key
             cp pg1.crt other.crt; openssl genrsa -out other.key 2048
             """)
-        #expect(complaint { try certificate("other", for: "pg1") }.contains("is not the key of"))
+        #expect(complaint { try certificate("other", for: "pg1") }.contains("does not belong to"))
         #expect(complaint { try certificate("pg1", for: "pg2") }.contains("issued for node_name 'pg2'"))
-        #expect(complaint { try certificate("mixed", for: "pg1") }.contains("is not the key of"))
+        #expect(complaint { try certificate("mixed", for: "pg1") }.contains("does not belong to"))
         #expect(complaint { try certificate("empty", for: "pg1") }.contains("in PEM form"))
         #expect(
             complaint { try certificate("pg1", for: "pg1", authority: "pg2") }.contains("must be signed by"))

@@ -67,7 +67,7 @@ import Testing
         let error = #expect(throws: CertificateError.self) {
             try issue("pg2", by: .files(certificate: shown, key: shown, authorities: trusted))
         }
-        #expect(error?.description.contains("peers would not accept it") == true)
+        #expect(error?.description.contains("would not accept this certificate") == true)
     }
 
     @Test func `it is renewed each week with the same key, and links need not end for that`() throws {

@@ -147,13 +147,13 @@ import Testing
         let early: [([UInt8], String)] = [
             ([255, 255, 255, 255], "4294967295 bytes"), ([0, 1, 0, 0, 0, 1], "65536 bytes"),
             ([0, 0, 0, 1, 9], "1 bytes"), ([0, 0, 0, 2, 0, 77], "kind 77"),
-            (message.encoded, "before its hello"),
-            (Frame(version: 0, kind: .hello, payload: [1, 0, 9]).encoded, "ends within a field"),
+            (message.encoded, "before the handshake"),
+            (Frame(version: 0, kind: .hello, payload: [1, 0, 9]).encoded, "truncated handshake"),
             (Frame(version: 0, kind: .hello, payload: []).encoded, "without cluster name"),
             (
                 Frame(version: 7, kind: .hello, payload: [1]).encoded,
-                "message of version 7; the receiver knows "
-                    + "only 0"
+                "message of version 7, but the receiver supports "
+                    + "only version 0"
             ),
         ]
         for (bytes, why) in early { try expectSentAway(bytes, afterHello: false, by: one, why: why) }
@@ -161,11 +161,11 @@ import Testing
             ([0, 4, 0, 1, 1, 3], "262145 bytes"), (hello("again"), "kind hello"),
             (
                 Frame(version: 2, kind: .message, payload: [1]).encoded,
-                "version 2, after its hello; expected messages in the agreed version 1"
+                "version 2 after the handshake, instead of an ordinary message of the agreed version 1"
             ),
             (
                 Frame(version: 0, kind: .message, payload: [1]).encoded,
-                "version 0, after its hello; expected messages in the agreed version 1"
+                "version 0 after the handshake, instead of an ordinary message of the agreed version 1"
             ),
             (
                 Frame(version: 0, kind: .refusal, payload: Array("no\u{1B}[2J".utf8)).encoded,

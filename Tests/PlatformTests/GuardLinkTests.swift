@@ -112,7 +112,7 @@ private final class Transcript {
 
     @Test func theGuardsDeathFailsWhatWaitsAndIsToldOnce() throws {
         let node = try GuardedPostgres(standby: false)
-        let closed = "closed the guard is gone: it has closed the connection"
+        let closed = "closed the guard is gone: matriarch-guard closed the connection"
         let link = try link(to: node, until: closed)
         try node.process.signal(SIGKILL)
         runLoop()
@@ -120,7 +120,9 @@ private final class Transcript {
         loop.at(inSeconds(0.05)) { [loop] in loop.stop() }
         loop.run()
         #expect(
-            transcript.lines == [closed, "failed the guard is gone: the connection had already been lost"])
+            transcript.lines == [
+                closed, "failed the guard is gone: the connection to matriarch-guard had already been lost",
+            ])
     }
 
     @Test func withoutAGuardThereIsNoLink() throws {

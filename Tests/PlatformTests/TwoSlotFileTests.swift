@@ -139,6 +139,6 @@ struct TwoSlotFileTests {
     @Test func aFormatOfTheFutureIsNamed() throws {
         try store(1)
         try overwrite(a) { $0[8] = 2 }
-        #expect(try reload() == .corrupt("\(a): format 2, this program reads format 1"))
+        #expect(try reload() == .corrupt("\(a): the file has format 2, but this program reads format 1"))
     }
 }

@@ -131,7 +131,7 @@ struct HopTests {
             try refusal(through: last.address, keys: ["bb"]).contains("not signed with this cluster's key"))
         #expect(try last.state().refused[.malformed] ?? 0 > 0)
         try Hops.writeClasses(Hops.classes + "127.9.0.1/32 10.0.0.1\n", in: last.directory)
-        #expect(try refusal(through: last.address).contains("line 5 is not a network and an alias"))
+        #expect(try refusal(through: last.address).contains("line 5 must contain a network"))
         try Files.removeDurably(last.directory.file("client-classes"))
         #expect(try refusal(through: last.address).contains("client-classes can't be used: No such file"))
     }
@@ -150,13 +150,13 @@ struct HopTests {
 
     @Test func theLastProxyKeepsItsOwnRulesAndForwardsNothing() throws {
         try last.order(.directive(Hops.route(backend, proxy: nil, isOpen: false)))
-        #expect(try refusal(through: last.address).contains("takes no new clients now"))
+        #expect(try refusal(through: last.address).contains("is not accepting new clients"))
         let third = try Backend()
         try last.order(.directive(Hops.route(backend, proxy: third.address, member: "pg3")))
-        #expect(try refusal(through: last.address).contains("not the writable primary of epoch 1"))
+        #expect(try refusal(through: last.address).contains("proxy expects (epoch 1)"))
         #expect(third.isQuiet(milliseconds: 0))
         try last.order(.directive(Hops.route(backend, proxy: nil, epoch: 2)))
-        #expect(try refusal(through: last.address).contains("not the writable primary of epoch 1"))
+        #expect(try refusal(through: last.address).contains("proxy expects (epoch 1)"))
         try last.order(.hop(Hops.settings("pg3", backend)))
         #expect(try refusal(through: last.address).contains("is meant for pg2, but this node is pg3"))
     }

@@ -190,7 +190,9 @@ import Testing
         #expect(cluster.run(within: .seconds(90)) { $0.isWhole } != nil, "\(cluster.complaint ?? "")")
         cluster.moveLeadership(to: "north", at: "a")
         cluster.run(for: .seconds(1))
-        #expect(cluster.traceTail.contains("refused the round trip to north takes 4"), "\(cluster.traceTail)")
+        #expect(
+            cluster.traceTail.contains("refused the network round trip to region north takes 4"),
+            "\(cluster.traceTail)")
         #expect(cluster.document?.switchover == nil)
     }
 

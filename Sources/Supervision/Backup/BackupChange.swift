@@ -18,7 +18,9 @@ extension Node {
         let next = document.changing(change)
         if next == document { return CommandAnswer(verdict: .accepted, lines: ["nothing had to be changed"]) }
         if switchover.isRunning { return .tryAgain("a switchover is under way") }
-        if !raft.canPropose { return .tryAgain("another change of the cluster is being committed") }
+        if !raft.canPropose {
+            return .tryAgain("another change of the cluster's configuration is still in progress")
+        }
         recordChange(change, from: document)
         drive(.propose(next))
         return CommandAnswer(verdict: .accepted)
@@ -63,16 +65,16 @@ extension Node {
 
     private mutating func recordChange(_ change: BackupChange, from document: ClusterDocument) {
         switch change {
-        case .policy(nil): record(.backup, .notice, "backups were turned off by an operator's command")
+        case .policy(nil): record(.backup, .notice, "backups were turned off at an operator's request")
         case .policy(let policy?):
             record(
-                .backup, .notice, "backups go to \(policy.repository.location) (set by an operator's command)"
+                .backup, .notice, "backups go to \(policy.repository.location) at an operator's request"
             )
         case .second(let repository):
             let text = repository.map { "backups also go to \($0.location)" }
             record(
                 .backup, .notice,
-                "\(text ?? "the second repository is no longer used") (set by an operator's command)")
+                "\(text ?? "the second repository is no longer used") at an operator's request")
         case .found(let found, let location):
             let before = document.rank(of: location).flatMap(document.backups)?.record
             let place = document.backups(.second) == nil ? "" : "\(location): "

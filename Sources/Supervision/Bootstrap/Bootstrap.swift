@@ -46,7 +46,7 @@ struct Bootstrap: Sendable {
     mutating func heardProposer(at now: Instant) { proposerHeardAt = now }
 
     mutating func agree(to proposal: BootstrapProposal) {
-        invariant(grant == nil, "internal error: this node agreed to a second proposal for a new cluster")
+        invariant(grant == nil, "this node agreed to a second proposal for a new cluster")
         grant = proposal
     }
 
@@ -55,6 +55,6 @@ struct Bootstrap: Sendable {
     func checkInvariants() {
         invariant(
             grant != nil || agreed.isEmpty,
-            "internal error: other nodes agreed to a bootstrap proposal that this node does not have")
+            "other nodes agreed to a bootstrap proposal that this node does not have")
     }
 }

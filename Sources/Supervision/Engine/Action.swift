@@ -114,11 +114,11 @@ extension Node {
     private mutating func release(to target: MemberID?, _ text: String) {
         invariant(
             armedEpoch == nil,
-            "internal error: the leader of term \(raft.term) stepped down while "
+            "the leader of term \(raft.term) stepped down while "
                 + "matriarch-guard still allowed writes for term \(armedEpoch ?? 0)")
         invariant(
             !isAlive || isDoomed || postgres.state != .primary,
-            "internal error: the leader of term \(raft.term) stepped down while Postgres could still write")
+            "the leader of term \(raft.term) stepped down while Postgres could still write")
         if let target { failover.transferred(to: target, at: now) }
         if let target, isDispensable(for: target) { failover.releasedAsDispensable(raft.term, at: now) }
         record(.released, .notice, text)

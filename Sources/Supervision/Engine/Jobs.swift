@@ -151,6 +151,6 @@ struct Jobs: Sendable {
     func checkInvariants() {
         invariant(
             failures.count <= OrderKind.allCases.count,
-            "internal error: two failures are recorded for one kind of operation")
+            "two failures are recorded for one kind of operation")
     }
 }

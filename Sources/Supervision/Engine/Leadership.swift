@@ -36,11 +36,11 @@ struct Leadership: Sendable {
     func checkInvariants(term: Term) {
         invariant(
             promotion.term == term,
-            "internal error: the leader's state from term \(promotion.term) is "
+            "the leader's state from term \(promotion.term) is "
                 + "still in use in term \(term)")
         invariant(
             detectedAt <= startedAt,
-            "internal error: the leader's election is recorded as earlier than its candidacy")
+            "the leader's election is recorded as earlier than its candidacy")
         promotion.checkInvariants()
         primary.checkInvariants()
         roll.checkInvariants()

@@ -70,7 +70,7 @@ struct Failover: Sendable {
     func checkInvariants(term: Term) {
         invariant(
             owedFreeze?.term ?? 0 <= term,
-            "internal error: a request to stop replication is pending "
+            "a request to stop replication is pending "
                 + "for a term later than the current term \(term)")
     }
 }

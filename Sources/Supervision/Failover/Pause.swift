@@ -89,7 +89,7 @@ extension Node {
             return CommandAnswer(verdict: .accepted, lines: ["the cluster is not paused"])
         }
         guard raft.canPropose else {
-            return .tryAgain("another change of the cluster is being committed")
+            return .tryAgain("another change of the cluster's configuration is still in progress")
         }
         var next = document
         next.pause = nil

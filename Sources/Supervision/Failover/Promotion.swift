@@ -110,9 +110,9 @@ struct Promotion: Sendable {
     func checkInvariants() {
         invariant(
             pull.map { pulled.contains($0.from) } ?? true,
-            "internal error: WAL is being fetched from a member that is not recorded as a source")
+            "WAL is being fetched from a member that is not recorded as a source")
         invariant(
             pulled.isEmpty || majorityFrozenAt != nil,
-            "internal error: WAL was fetched before a majority had stopped replication")
+            "WAL was fetched before a majority had stopped replication")
     }
 }

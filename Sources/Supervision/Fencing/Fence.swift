@@ -71,12 +71,12 @@ struct Fence: Sendable {
         if let epoch = report?.epoch, report?.isPostgresAlive == true {
             invariant(
                 epoch <= term,
-                "internal error: matriarch-guard allows writes for term \(epoch), which "
+                "matriarch-guard allows writes for term \(epoch), which "
                     + "is later than the current term \(term)")
         }
         invariant(
             overthrownTerm <= term,
-            "internal error: this leader was replaced in term "
+            "this leader was replaced in term "
                 + "\(overthrownTerm), which is later than the current term \(term)")
     }
 }

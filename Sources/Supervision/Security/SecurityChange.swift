@@ -30,11 +30,13 @@ extension Node {
     /// what keeps the primary from opening (protocol: Security).
     mutating func judgeSecurity(_ change: SecurityChange, _ document: ClusterDocument) -> CommandAnswer {
         if switchover.isRunning { return .tryAgain("a switchover is under way") }
-        if !raft.canPropose { return .tryAgain("another change of the cluster is being committed") }
+        if !raft.canPropose {
+            return .tryAgain("another change of the cluster's configuration is still in progress")
+        }
         let next = changed(document, by: change)
         if next == document { return CommandAnswer(verdict: .accepted, lines: ["nothing had to be changed"]) }
         if change != .access(nil), let answer = refusal(to: change, document) { return answer }
-        record(.security, .notice, "\(change.summary) (asked by command)")
+        record(.security, .notice, "\(change.summary) at an operator's request")
         drive(.propose(next))
         return CommandAnswer(verdict: .accepted, lines: [change.summary])
     }

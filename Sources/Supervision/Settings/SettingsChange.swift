@@ -68,7 +68,7 @@ extension Node {
                 verdict: .accepted, lines: ["nothing was changed: the settings already have these values"])
         }
         if !lines.isEmpty {
-            record(.settings, .notice, "\(lines.joined(separator: ", ")) (asked by command)")
+            record(.settings, .notice, "\(lines.joined(separator: ", ")) at an operator's request")
         }
         drive(.propose(next))
         return CommandAnswer(verdict: .accepted, lines: lines)
@@ -92,7 +92,9 @@ extension Node {
     private func settingsBlocked(_ change: SettingsChange, _ document: ClusterDocument) -> String? {
         if change.isOfPostgres {
             if switchover.isRunning { return "a switchover is under way" }
-            if !raft.canPropose { return "another change of the cluster is being committed" }
+            if !raft.canPropose {
+                return "another change of the cluster's configuration is still in progress"
+            }
         } else {
             if let reason = changesBlocked(document) { return reason }
             if document.durability.isJoint, change.mode != nil {

@@ -193,10 +193,10 @@ struct Slots: Sendable {
     func checkInvariants() {
         invariant(
             !isReconciled || own != nil,
-            "internal error: the replication slots are marked as up to date, but were never listed")
+            "the replication slots are marked as up to date, but were never listed")
         invariant(
             !isFinal || telling.report != nil,
-            "internal error: the final list of replication slots of a stopped primary is missing")
+            "the final list of replication slots of a stopped primary is missing")
     }
 }
 

@@ -48,7 +48,7 @@ extension Node {
         var next = document
         (next.demotion, next.scheduled) = (login, [])
         let told = [
-            "this cluster is being demoted (asked by command): it stops accepting writes, "
+            "this cluster is being demoted at an operator's request: it stops accepting writes, "
                 + "and will follow \(server.host)", loss,
         ].compactMap { $0 }
         record(.clusterDemoted, loss == nil ? .notice : .warning, told.joined(separator: "; "))
@@ -78,7 +78,9 @@ extension Node {
         if document.systemIdentifier == nil { return "the cluster has no database yet" }
         if switchover.isRunning || requests.restart != nil { return "a switchover or a restart is under way" }
         if isOpen, let reason = changesBlocked(document) { return reason }
-        guard raft.canPropose else { return "another change of the cluster is being committed" }
+        guard raft.canPropose else {
+            return "another change of the cluster's configuration is still in progress"
+        }
         if let job = jobs.checkpoint, job.order.kind == .checkpoint {
             return DemotionRun.Step.checkpoint.rawValue + (job.progress.map { ": \($0)" } ?? "")
         }
@@ -198,7 +200,8 @@ extension Node {
         guard login == known else {
             var next = document
             if next.source == nil { next.demotion = login } else { next.source?.login = login }
-            _ = propose(next, "the connection settings for the other site were changed (asked by command)")
+            _ = propose(
+                next, "the connection settings for the other site were changed at an operator's request")
             return .tryAgain("the connection settings for the other site are being committed")
         }
         guard document.demotion == nil else { return answerAboutStop(document) }
@@ -238,7 +241,9 @@ extension Node {
                 "this cluster is demoted. If you promote it, \(risk). "
                     + "Promote the other site instead, or accept the risk with --force")
         }
-        guard raft.canPropose else { return .tryAgain("another change of the cluster is being committed") }
+        guard raft.canPropose else {
+            return .tryAgain("another change of the cluster's configuration is still in progress")
+        }
         guard let look = leadership?.source.takeFreshView(at: now), promotedSource == nil else {
             return .tryAgain("checking the state of the other site")
         }
@@ -251,7 +256,7 @@ extension Node {
         var next = document
         (next.partner, next.demotion, next.formerSource) = (document.demotion, nil, hostsToExempt())
         next.maximumTimeline += settings.timelineGap
-        record(.clusterPromoted, .warning, "the demotion was undone (asked by command)")
+        record(.clusterPromoted, .warning, "the demotion was undone at an operator's request")
         drive(.propose(next))
         return CommandAnswer(verdict: .accepted, content: lines)
     }

@@ -19,7 +19,7 @@ extension Node {
             return .refused("the leader \(me) \(store.data.state.condition)")
         }
         guard headsStandbyCluster, raft.canPropose, !document.voters.isJoint else {
-            return .tryAgain("another change of the cluster is being committed")
+            return .tryAgain("another change of the cluster's configuration is still in progress")
         }
         guard let look = leadership?.source.takeFreshView(at: now) else {
             return .tryAgain("the source cluster has not answered yet")
@@ -61,7 +61,7 @@ extension Node {
         }
         let told =
             [
-                "this cluster is being promoted (asked by command): it stops following the "
+                "this cluster is being promoted at an operator's request: it stops following the "
                     + "source cluster at WAL position \(end)"
             ] + shutdown + losses
         record(.clusterPromoted, losses.isEmpty ? .notice : .warning, told.joined(separator: "; "))

@@ -42,11 +42,11 @@ struct StateStore: Sendable {
     func checkInvariants(term: Term) {
         invariant(
             data.frozenTerm <= term,
-            "internal error: replication was stopped for election term \(data.frozenTerm), but the "
+            "replication was stopped for election term \(data.frozenTerm), but the "
                 + "current term is only \(term)")
         invariant(
             ledger.dataToken <= ledger.issued,
-            "internal error: the agent is waiting for a write to its state file that was never "
+            "the agent is waiting for a write to its state file that was never "
                 + "started")
     }
 }

@@ -137,14 +137,14 @@ struct Switchover: Sendable {
     func checkInvariants(isLeader: Bool) {
         invariant(
             isLeader || run == nil,
-            "internal error: a switchover is running on a member that is not the leader")
+            "a switchover is running on a member that is not the leader")
         invariant(
             run?.drainsUntil == nil || isClosed,
-            "internal error: a switchover is waiting for sessions to finish, but still accepts new "
+            "a switchover is waiting for sessions to finish, but still accepts new "
                 + "clients")
         invariant(
             finalOnRelease == nil,
-            "internal error: the final WAL position is set, but no handover of the leadership is "
+            "the final WAL position is set, but no handover of the leadership is "
                 + "under way")
     }
 }

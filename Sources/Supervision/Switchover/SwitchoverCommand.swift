@@ -106,10 +106,12 @@ extension Node {
                 reason: "\(me) has already stopped accepting writes: the switchover can't be aborted"
             )
         }
-        guard raft.canPropose else { return .tryAgain("another change of the cluster is being committed") }
+        guard raft.canPropose else {
+            return .tryAgain("another change of the cluster's configuration is still in progress")
+        }
         var next = document
         next.switchover = nil
-        abandonSwitchover(because: "the switchover was aborted (asked by command)")
+        abandonSwitchover(because: "the switchover was aborted at an operator's request")
         drive(.propose(next))
         return CommandAnswer(verdict: .accepted, lines: ["\(me) stays primary"])
     }
@@ -140,7 +142,9 @@ extension Node {
         }
         if switchover.isRunning || document.switchover != nil { return "a switchover is under way" }
         if document.isUpgradeUndecided { return "an upgrade is under way" }
-        if isDocumentChanging(document) { return "another change of the cluster is being committed" }
+        if isDocumentChanging(document) {
+            return "another change of the cluster's configuration is still in progress"
+        }
         return nil
     }
 }

@@ -21,13 +21,16 @@ struct DoctorView {
 
     /// The last line, and the reason why `doctor` exits with 1.
     var verdict: String {
-        switch problemCount {
-        case 0 where findings.contains(where: { $0.isAdvice == true }):
-            "No problems need attention, if the setup that the warnings above describe is intentional"
-        case 0: "No problems need attention"
-        case 1: "1 problem needs attention"
-        default: "\(problemCount) problems need attention"
-        }
+        let problems =
+            switch problemCount {
+            case 0: "No problems need attention"
+            case 1: "1 problem needs attention"
+            default: "\(problemCount) problems need attention"
+            }
+        guard findings.contains(where: { $0.isAdvice == true }) else { return problems }
+        return problemCount == 0
+            ? problems + ", if the setup that the warnings above describe is intentional"
+            : problems + ". The other warnings describe a setup that may be intentional"
     }
 
     private var problemCount: Int { findings.count(where: \.needsHands) }

@@ -87,7 +87,7 @@ extension RealPostgres {
             #expect(wanted.allSatisfy { told.contains($0) }, "\(told)")
             try cluster.until("Postgres has the timeout") { try stage.ask("show archive_timeout") == "5min" }
             try stage.refused(
-                ["--passphrase-file", try stage.file("other", "other\n")], "another passphrase")
+                ["--passphrase-file", try stage.file("other", "other\n")], "different passphrase")
             let set = try cluster.nodes[0].command("config", "set", "archive_command=true")
             #expect(set.status == 1 && set.error.contains("backup configure --off"), "\(set)")
             try cluster.machine.makeDirectory(place + "/archive/matriarch-trial-left")
@@ -132,7 +132,7 @@ extension RealPostgres {
                 try Files.move("\(theirs)/\(part)/herd", to: "\(theirs)/\(part)/x")
             }
             before = try stage.listing(theirs)
-            try stage.refused(["--repository", theirs], "another cluster (stanza x,")
+            try stage.refused(["--repository", theirs], "another cluster (found stanza x,")
             #expect(try stage.listing(theirs) == before)
             try first.cluster.destroy()
 

@@ -23,7 +23,7 @@ extension RealPostgres {
             try story.refuseWhatLeadsToTheOrigin(ofPrimary, on: first.nodes[0])
             let said = try first.nodes[0].order("adopt", ofPrimary.directory).output
             for words in [
-                "slots are dropped: outside", "their slots: feed", "conf: work_mem", "stay in force",
+                "from the copy: outside", "those slots: feed", "conf: work_mem", "stay in force",
             ] {
                 #expect(said.contains(words), "\(said)")
             }
@@ -34,7 +34,7 @@ extension RealPostgres {
             let second = try story.newCluster(spares: 1)
             let ofStandby = try story.copy(story.standby, to: second.nodes[0], withState: true)
             let again = try second.nodes[0].order("adopt", ofStandby.directory).output
-            #expect(again.contains("is set aside in \(second.nodes[0].stateDirectory)/origin-"), "\(again)")
+            #expect(again.contains("was moved to \(second.nodes[0].stateDirectory)/origin-"), "\(again)")
             try story.begin(second, with: ofStandby)
             try second.spares[0].start()
             try second.until(.whole(["pg1", "pg2"]), within: Arena.timeout)
@@ -224,7 +224,7 @@ private final class SnapshotStory {
     func refuseWhatLeadsToTheOrigin(_ copy: Copy, on node: ClusterNode) throws {
         let own = try Files.readText(node.configurationPath)
         let wrong = [
-            ["peers": standby.address, "bootstrap_expect": "1"]: "remove peers here",
+            ["peers": standby.address, "bootstrap_expect": "1"]: "Remove `peers` on this node",
             ["cluster_secret_file": origin.directory + "/shared/cluster.secret"]: "matriarch secret create",
             ["state_directory": primary.stateDirectory]: "still uses state_directory",
         ]

@@ -82,7 +82,7 @@ extension RealPostgres {
             try cluster.until(cluster.bearsALoss, within: Arena.timeout)
             let outcome = try cluster.primary().command(command(for: new), within: .seconds(600))
             try #require(outcome.status == 0, "\(outcome)")
-            #expect(!outcome.output.contains("lacks a part of the schema"), "\(outcome)")
+            #expect(!outcome.output.contains("incomplete copy of the schema"), "\(outcome)")
             databases.postgres = new
             let primary = try cluster.primary()
             try databases.expectIntact(at: primary.database, after: "the upgrade")

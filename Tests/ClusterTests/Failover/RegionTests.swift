@@ -24,7 +24,7 @@ extension RealPostgres {
                     let begun = Moment.current
                     let outcome = try cluster.nodes[4].order(
                         "region", "move", region, "--to", target, within: Self.moveTime)
-                    #expect(outcome.output.contains("The leadership is in \(region): \(target) "))
+                    #expect(outcome.output.contains("region \(region) is complete: \(target) "))
                     try cluster.until(Self.isLed(from: region, copies: copies), within: Arena.timeout)
                     try trial.writesGoOn()
                     let gap = trial.writer.longestGap(since: begun).length

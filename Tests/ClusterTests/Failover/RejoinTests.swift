@@ -79,7 +79,7 @@ extension RealPostgres {
                 try cluster.until(.primary(isNot: primary.name), seenBy: others, within: Arena.timeout)
                 // The failover need not wait for this, since the end of WAL in its files counts.
                 try cluster.until("its agent has read where its WAL ends", within: Arena.timeout) {
-                    others[0].log().contains("Postgres refuses connections until it receives more")
+                    others[0].log().contains("standby refuses connections until it receives more")
                 }
                 try primary.returnPower()
                 try cluster.until(cluster.isSettled, within: Arena.timeout)

@@ -31,7 +31,7 @@ extension RealPostgres {
                 try copy(Self.slots, from: kept.path, to: victim.stateDirectory)
                 try victim.returnPower()
                 try cluster.until("\(victim.name) starts over", within: Arena.timeout) {
-                    victim.log().contains("starting over as a new instance")
+                    victim.log().contains("starting over with an empty cluster state")
                 }
                 try cluster.until(.replica(victim.name), within: Arena.timeout)
                 try trial.writesGoOn()

@@ -183,7 +183,8 @@ extension RealPostgres {
                     try primary.view().member(member.name)?.voter == false
                 }
                 let steps = try primary.order("switchover", "--to", member.name, "--dry-run")
-                #expect(steps.output.contains("gets the vote of \(primary.name)"), "\(steps.output)")
+                #expect(
+                    steps.output.contains("becomes a voter in place of \(primary.name)"), "\(steps.output)")
                 try primary.order("switchover", "--to", member.name)
                 try cluster.until(.primary(is: member.name), within: Arena.timeout)
                 try trial.writesGoOn()

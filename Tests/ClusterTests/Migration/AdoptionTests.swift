@@ -24,7 +24,10 @@ extension RealPostgres {
             let before = try all.map { try OldPostgres.settings(at: $0.node.entrance) }
             let reports = try all.map { try $0.adopt("--check") }
             #expect(reports.map(\.status) == [0, 0, 0], "\(reports.map(\.report.obstacles))")
-            #expect(reports[0].report.lines.contains { $0.contains("commits wait for standbys now") })
+            #expect(
+                reports[0].report.lines.contains {
+                    $0.contains("commits currently wait for synchronous standbys")
+                })
             #expect(reports[0].report.lines.contains { $0.contains("/etc/server.crt (ssl_cert_file)") })
             #expect(reports[1].report.lines.contains { $0.contains("its own pg_hba.conf") })
             #expect(!"\(reports)".contains("secret"))

@@ -45,7 +45,7 @@ extension RealPostgres {
                 try move.type("repmgr", block: 0, on: move.primary)
                 try move.type("repmgr", block: 1, on: move.primary)
                 try move.expectRefusal(
-                    on: move.primary, "repmgrd has a session in this Postgres, from 10.77.0.")
+                    on: move.primary, "repmgrd is still connected to this Postgres from 10.77.0.")
                 for member in move.standbys { try move.type("repmgr", block: 1, on: member) }
                 try move.adoptAll(keeping: ["mine"])
                 let advice = try move.type("5. Afterwards", on: move.primary, mayFail: true)
@@ -182,7 +182,7 @@ private final class Move {
         try cluster.until(cluster.bearsALoss, within: Arena.timeout)
         #expect(try slots(primary) == kept)
         let events = try cluster.nodes[primary].order("events").output
-        #expect(events.contains("was dropped: its standby is a member now"), "\(events)")
+        #expect(events.contains("was dropped: the standby that used the slot is now a member"), "\(events)")
         #expect(
             try cluster.nodes.map { try inode($0.dataDirectory) } == files, "a member has copied its data")
         for member in cluster.nodes.indices { try expectTidy(member) }

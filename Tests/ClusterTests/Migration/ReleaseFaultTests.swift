@@ -67,7 +67,7 @@ extension RealPostgres {
                 try cluster.until(.primary(isNot: former.name), within: Arena.timeout)
                 let primary = try cluster.primary()
                 try former.heal()
-                try expectRefusal(on: former, "answers, and may promote")
+                try expectRefusal(on: former, "is still running, and may promote")
                 try former.start()
                 try cluster.until(cluster.isWhole, within: Arena.timeout)
                 try cluster.until(.counted(2), within: Arena.timeout)
@@ -87,7 +87,7 @@ extension RealPostgres {
                     try primary.order("release", "--dry-run").output.contains("there will be two primaries"))
                 let signal = standbys[0].dataDirectory + "/standby.signal"
                 try Files.move(signal, to: signal + ".away")
-                try expectRefusal(on: standbys[0], "the last primary that this node knows is \(primary.name)")
+                try expectRefusal(on: standbys[0], "last information, the primary is \(primary.name)")
                 try Files.move(signal + ".away", to: signal)
 
                 for node in standbys + [primary] {
@@ -111,7 +111,7 @@ extension RealPostgres {
                 try primary.stop()
                 try primary.startAsTold(try primary.order("release", "--yes").output)
                 try former.heal()
-                try expectRefusal(on: former, "a primary answers there")
+                try expectRefusal(on: former, "a primary answers on that port")
             }
         }
 

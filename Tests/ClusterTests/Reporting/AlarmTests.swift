@@ -68,7 +68,7 @@ extension RealPostgres {
             try primary.start()
             try cluster.untilCheckPasses()
             let events = try primary.order("events").output
-            #expect(events.contains("at least") && events.contains("changed no data"), "\(events)")
+            #expect(events.contains("at least") && events.contains("no data changes"), "\(events)")
             #expect(!events.contains("diverged") && !events.contains("stopped responding"), "\(events)")
             #expect(pager.calls == [])
         }

@@ -13,7 +13,7 @@ extension RealPostgres {
                 let old = try cluster.primary()
                 let others = cluster.others(than: old)
                 let told = try others[0].command("explain").output
-                #expect(told.contains("\(old.name) is the primary and takes writes"), "\(told)")
+                #expect(told.contains("\(old.name) is the primary and accepts writes"), "\(told)")
                 let loss = told.split(separator: "\n").first {
                     $0.hasPrefix("  \(old.name) ") && $0.contains("takes over")
                 }

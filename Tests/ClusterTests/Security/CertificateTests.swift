@@ -38,7 +38,8 @@ extension RealPostgres {
                 try node.signalAgent(SIGHUP)
                 try cluster.until("the new one is taken, and its end is told") {
                     let events = try node.command("events", "--all").output
-                    return ["new certificates are used", "certificate expires in"].allSatisfy(events.contains)
+                    return ["new certificates were loaded", "certificate expires in"].allSatisfy(
+                        events.contains)
                 }
                 #expect(try node.command("doctor").output.contains("certificate of this node expires in "))
                 try trial.writesGoOn()

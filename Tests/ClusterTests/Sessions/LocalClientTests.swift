@@ -37,9 +37,9 @@ extension RealPostgres {
             try set("host all all \(app.address)/32 reject\nhost all all all md5\n", on: home)
             try expect("pg_hba.conf rejects", on: app, password: home.database.password)
 
-            #expect(try app.command("doctor").output.contains("local client without") == (kind == "proxy"))
+            #expect(try app.command("doctor").output.contains("adds no encryption") == (kind == "proxy"))
             try set("hostssl all all all md5\n", on: home)
-            #expect(try !app.command("doctor").output.contains("local client without"))
+            #expect(try !app.command("doctor").output.contains("adds no encryption"))
             try cluster.destroy()
         }
 

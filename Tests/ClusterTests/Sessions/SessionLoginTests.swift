@@ -81,7 +81,7 @@ extension RealPostgres {
                 var answer: UInt8 = 0
                 #expect(recv(probe, &answer, 1, 0) == 1 && answer == UInt8(ascii: "S"))
                 let plan = try home.order("switchover", "--dry-run").output
-                #expect(plan.contains("(3: the proxy only relays it"), "\(plan)")
+                #expect(plan.contains("(3: the proxy only relays this"), "\(plan)")
                 try stage.switchOver()
                 for session in certified { #expect(try session.outcome(of: "select").hasPrefix("ended: ")) }
             }

@@ -21,7 +21,7 @@ extension RealPostgres {
                 let wanted = "work_mem = 9MB\nmax_connections = 120\nsynchronous_mode = quorum_strict\n"
                 let preview = try apply(wanted, "--dry-run").output
                 #expect(preview.contains("work_mem: not set → '9MB'"), "\(preview)")
-                #expect(preview.contains("max_connections: a new value comes into force with a restart"))
+                #expect(preview.contains("max_connections: the new value takes effect only after"))
                 for mistake in ["jit = perhaps", "work_men = 1MB", "fsync = off", "http_port = 1"] {
                     #expect(try apply(wanted + mistake).status == 1, "\(mistake)")
                 }

@@ -25,7 +25,7 @@ extension RealPostgres {
 
                 let done = try other.command("config", "set", "work_mem=7MB", "max_connections=130")
                 #expect(done.status == 0, "\(done.error)")
-                #expect(done.output.contains("max_connections: a new value comes into force with a restart"))
+                #expect(done.output.contains("max_connections: the new value takes effect only after"))
                 try cluster.until("every member has it") {
                     try cluster.nodes.allSatisfy { try value("work_mem", on: $0) == "7MB" }
                 }

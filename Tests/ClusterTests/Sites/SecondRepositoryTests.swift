@@ -45,7 +45,7 @@ extension RealPostgres {
             try begin()
             for _ in 1...3 { try stage.untilArchived(try stage.writeSegment()) }
             try stage.cluster.until("the outage is told", within: .seconds(180)) {
-                try primary.command("doctor").output.contains("\(place): WAL is archived only to the other")
+                try primary.command("doctor").output.contains("\(place): WAL is archived to only one of")
             }
             #expect(try primary.shows("backup_failing", 1))
             #expect(

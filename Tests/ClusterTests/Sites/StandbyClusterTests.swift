@@ -107,7 +107,7 @@ extension RealPostgres {
             try untilTold("password authentication failed")
             try node.configure(["postgres_bin_directory": try PostgresInstallation.installed(18).bin])
             try follow(pair.first)
-            try untilTold("it runs PostgreSQL")
+            try untilTold("source server runs PostgreSQL")
             try node.configure(["postgres_bin_directory": node.postgresBin])
             try source.run(
                 "update pg_database set datcollate = 'C.utf8', datcollversion = '2.17' where oid = 1")

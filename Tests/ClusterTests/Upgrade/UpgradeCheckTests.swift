@@ -38,7 +38,7 @@ extension RealPostgres {
                 try session.run(#"create database "it's a shop""#)
                 try session.run("create extension hstore; create table orders (id serial, tags hstore)")
                 let clean = try dryRun(on: standby)
-                expect(clean, 0, "pg_upgrade --link took", "no member found an obstacle")
+                expect(clean, 0, "pg_upgrade --link took", "no member found a problem")
                 #expect(!clean.output.contains("warning"), "\(clean)")
 
                 try session.run("create table handlers (handler regproc)")
@@ -174,7 +174,7 @@ extension RealPostgres {
                 expect(try primary.command("upgrade", "--to", "next", "--dry-run"), 64, "up to 19")
                 expect(try primary.command(NewPostgres.upgrade.dropLast()), 1, "pass --yes to confirm")
                 expect(try primary.command("upgrade", "finish"), 1, "has had no upgrade")
-                expect(try primary.command("upgrade", "--to", "14", "--dry-run"), 1, "name a later version")
+                expect(try primary.command("upgrade", "--to", "14", "--dry-run"), 1, "a later version")
                 expect(
                     try primary.command("upgrade", "--to", major, "--bin-directory", "/none", "--dry-run"), 1,
                     "on \(standby.name): ", "/none/postgres is missing")

@@ -91,7 +91,7 @@ extension RealPostgres {
             }
             try expect(1, "B are free below disk_read_only_at (50%)")
             try node.order("config", "set", "disk_read_only_at=off")
-            try expect(0, "no member found an obstacle")
+            try expect(0, "no member found a problem")
             try Tool.run(["fallocate", "--length=400M", node.directory + "/disk/filler"])
             try expect(1, "B are free: free some disk space")
         }

@@ -87,7 +87,7 @@ import Testing
         #expect(refusal([0xFF, 0xFE] + rule.flatMap { [$0, 0] }).contains("UTF-16"))
         #expect(refusal(rule.flatMap { [0, $0] }).contains("UTF-16"))
         #expect(refusal(rule + [0x23, 0xE9]).hasPrefix("hba, line 2: the line is not UTF-8"))
-        #expect(refusal([]).hasPrefix("hba: there is no rule"))
+        #expect(refusal([]).hasPrefix("hba: the file contains no access rule"))
         for map in ["matriarch", "\"mem\"bers"] {
             #expect(refusal(rule, ident: "a b c\n\(map) eve repluser").hasPrefix("ident, line 2: the map m"))
         }

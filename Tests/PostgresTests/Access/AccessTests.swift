@@ -264,7 +264,7 @@ import Testing
                     if case .note(let text) = message { notes.withLock { $0 += text } }
                 }
                 #expect(context.outcome(of: .configure(unloadable)).reason == nil)
-                #expect(notes.withLock { $0 }.contains("no client may log in here"))
+                #expect(notes.withLock { $0 }.contains("no client may log in on this member"))
                 #expect(a.refusal(of: "bob", "b").contains("no pg_hba.conf entry"))
                 try a.perform(.stop(bound: .seconds(20)))
                 try a.arm()

@@ -99,9 +99,10 @@ import Testing
         record.newestFull = .init(label: "F", ended: Self.start - 10 * Self.day)
         #expect(schedule.overdue(record, at: Self.start + 12 * Self.hour) == nil)
         #expect(
-            schedule.overdue(record, at: Self.start + 13 * Self.hour)?.contains("full backup, F,") == true)
+            schedule.overdue(record, at: Self.start + 13 * Self.hour)?.contains(
+                "full backup is overdue: the newest one, F,") == true)
         let text = schedule.overdue(record, at: Self.start + 37 * Self.hour)
-        #expect(text == "the newest backup, B, is from 2024-10-04 00:00:00 UTC: the next one is overdue")
+        #expect(text == "the next backup is overdue: the newest one, B, is from 2024-10-04 00:00:00 UTC")
         #expect(schedule.overdue(record, at: Self.start + 99 * Self.day) == text)
         (schedule.fullSeconds, schedule.differentialSeconds) = (0, 0)
         #expect(schedule.overdue(record, at: Self.start + 99 * Self.day) == nil)

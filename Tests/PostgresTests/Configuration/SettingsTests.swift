@@ -102,7 +102,7 @@ import Testing
                     return a.postgres.trial(of: [setting], reset: [], isQuorum: true, within: .seconds(10))
                 }
                 #expect(trial("max_connections", "150").needRestart == ["max_connections"])
-                #expect(trial("max_connections", "6").refusal?.contains("kept for superusers") == true)
+                #expect(trial("max_connections", "6").refusal?.contains("reserved for superusers") == true)
                 #expect(trial("search_path", "it's \\ here").refusal?.contains("List syntax") == true)
                 #expect(trial("timezone", "UTC") == SettingsTrial())
                 try a.alter("work_mem = '5MB'")

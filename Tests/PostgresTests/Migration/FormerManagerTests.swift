@@ -169,7 +169,7 @@ import Testing
         try primary.directory.write("{}", to: "data/patroni.dynamic.json")
         #expect(try obstacles().contains { $0.hasPrefix("Patroni is not paused") })
         let session = try primary.open(["application_name": "repmgr"])
-        #expect(try obstacles().contains { $0.hasPrefix("repmgrd has a session") })
+        #expect(try obstacles().contains { $0.hasPrefix("repmgrd is still connected") })
         withExtendedLifetime(session) {}
     }
 

@@ -132,7 +132,7 @@ import Testing
                     """)
                 let first = try b.round(from: from)
                 #expect(first.missing?.contains("no member has \(names[0])") == true, "\(first)")
-                #expect(first.missing?.contains("different content for \(names[1])") == true, "\(first)")
+                #expect(first.missing?.contains("different content, for \(names[1])") == true, "\(first)")
                 #expect(first.failure?.contains(names[2]) == true, "\(first)")
                 #expect(WALNames.segment(first.upTo, timeline: 1, segmentBytes: 1 << 24) == names[2])
                 #expect(stage.has(names[3]))

@@ -133,7 +133,7 @@ import Testing
                 try a.perform(.configure(a.configuration(asPrimary: true)))
                 #expect(try a.sql(list) == "matriarch_c users_own")
                 let wrong = a.attempt(.configure(a.configuration(asPrimary: false)))
-                #expect(wrong.reason?.contains("has assigned it the other role") == true)
+                #expect(wrong.reason?.contains("expects this member to be a standby") == true)
             }
         }
     }

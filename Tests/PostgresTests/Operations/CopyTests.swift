@@ -255,10 +255,10 @@ import Testing
                 try a.perform(.initialize(attempt: 1, Instance.credentials))
                 try a.postgres.preflight()
                 try Files.replaceDurably(a.postgres.data("PG_VERSION"), Array("13\n".utf8))
-                #expect(a.report.unusable?.contains("made by Postgres 13") == true)
+                #expect(a.report.unusable?.contains("created by Postgres 13") == true)
                 #expect(throws: Failure.self) { try a.postgres.preflight() }
                 let start = a.attempt(.startStandby(a.configuration(asPrimary: false)))
-                #expect(start.reason?.contains("made by Postgres 13") == true)
+                #expect(start.reason?.contains("created by Postgres 13") == true)
                 try Files.removeDurably(a.postgres.data("PG_VERSION"))
                 #expect(a.report.unusable?.contains("PG_VERSION is missing") == true)
                 var elsewhere = a.postgres

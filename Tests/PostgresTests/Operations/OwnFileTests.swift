@@ -221,7 +221,7 @@ import Testing
                 try a.shell("truncate -s 2G dump.sql")
                 #expect("\(a.postgres.fileFindings(within: .seconds(60)))".contains("dump.sql"))
                 a.postgres.walDirectory = a.directory.file("wal")
-                #expect("\(a.postgres.fileFindings(within: .seconds(60)))".contains("not in wal_directory"))
+                #expect("\(a.postgres.fileFindings(within: .seconds(60)))".contains("has not been moved"))
                 try a.shell(Self.reopen)
             }
         }

@@ -175,7 +175,7 @@ import Testing
                 let context = a.context(Cancellation()) { word in told.withLock { $0.append(word) } }
                 #expect(context.outcome(of: .rewind(split.plan)).result == .done)
                 let fetched = OperationMessage.note(
-                    "fetching \(gone) from another member, because the "
+                    "fetching WAL segment \(gone) from another member, because the "
                         + "rewind needs it")
                 #expect(told.withLock { $0.contains(fetched) })
                 try a.perform(.startStandby(a.configuration(asPrimary: false, timeline: 3)))
@@ -231,7 +231,7 @@ import Testing
                 plan.source.timeline = 4
                 let outcome = split.a.attempt(.rewind(plan))
                 #expect(outcome.result == .failed(outcome.result.failure ?? ""))
-                #expect(outcome.result.failure?.contains("not 4 yet") == true)
+                #expect(outcome.result.failure?.contains("needs a checkpoint on timeline 4") == true)
                 // And what pg_rewind thinks of it must be what the document says.
                 plan = split.plan
                 plan.divergence.fork.lsn = LSN(split.divergence.fork.lsn.bytes - 8)

@@ -42,7 +42,7 @@ import Testing
                 #expect(outcome.result == .done)
                 #expect(ProcessTable.entry(command.pid)?.startTime != command.startTime)
                 let words = told.withLock { "\($0)" }
-                for told in ["archive_command hangs", "does not confirm the WAL"] {
+                for told in ["archive_command was hanging", "did not confirm the WAL"] {
                     #expect(words.contains(told), "\(words)")
                 }
                 // A clean stop: the guard is still armed, and the standby that works has the very end.
@@ -244,7 +244,7 @@ import Testing
                     systemIdentifier: system, configuration: b.configuration(asPrimary: false, timeline: 1))
                 for order in [PostgresOrder.startStandby(plan.configuration), .clone(plan)] {
                     let refused = b.attempt(order)
-                    #expect(refused.reason?.contains("process \(pid), which the guard did not") == true)
+                    #expect(refused.reason?.contains("process \(pid), which Matriarch did not") == true)
                 }
                 #expect(!Files.exists(b.postgres.standbySignal))
                 #expect(Postmaster.find(b.postgres)?.entry.pid == pid, "it was ended")

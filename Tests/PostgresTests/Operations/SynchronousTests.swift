@@ -123,7 +123,7 @@ import Testing
                 let sender = try a.process(titled: "walsender")
                 try sender.signal(SIGSTOP)
                 result = configure(1, [name])
-                #expect(result.0.reason?.contains("neither applies the change nor exits") == true)
+                #expect(result.0.reason?.contains("has not applied the new synchronous") == true)
                 try sender.signal(SIGCONT)
                 result = configure(1, [name])
                 #expect(result.0.place != nil)
