@@ -69,8 +69,8 @@ extension Node {
             awaited: [], systems: known.contains(system) ? known : known + [system])
         record(
             .upgrade, .notice,
-            "the source cluster is being cloned again for PostgreSQL \(programs.major) at an operator's request"
-        )
+            "the source cluster is being cloned again for PostgreSQL \(programs.major) "
+                + "at an operator's request")
         drive(.propose(document.following(upgrade, of: server)))
         return CommandAnswer(verdict: .accepted, lines: lines, target: me)
     }
