@@ -144,8 +144,8 @@ extension PostgresInstance {
         }
         if setting.name == "recovery_min_apply_delay" {
             return
-                "if replay were delayed on all members, no standby could take over in a failover: set "
-                + "this parameter in postgresql.conf on one standby"
+                "if replay were delayed on all members, no standby could take over in a failover. To "
+                + "delay one standby, give that member the tag `delay`"
         }
         if setting.name == "max_connections", let wanted = Int(setting.value),
             wanted <= ManagedSettings.reservedConnections
