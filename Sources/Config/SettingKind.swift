@@ -145,7 +145,7 @@ extension SettingKind where Value == String {
     /// A host name or an address in digits.
     static var host: Self {
         SettingKind(
-            allowed: "a name or an IP address",
+            allowed: "a host name or an IP address",
             parse: { (text) throws(Refusal) -> String in
                 guard PeerAddress.isHost(text) else {
                     throw .bad("is neither a host name nor an IP address; leave the port out")
@@ -232,7 +232,8 @@ extension SettingKind where Value == [String] {
 
     static func list(of one: SettingKind<String>, atMost most: Int? = nil) -> Self {
         SettingKind(
-            allowed: "\(one.allowed), separated by commas" + (most.map { "; at most \($0)" } ?? ""),
+            allowed: "a comma-separated list (each entry: \(one.allowed))"
+                + (most.map { " with at most \($0) entries" } ?? ""),
             parse: { (text) throws(Refusal) -> [String] in
                 var names: [String] = []
                 for part in text.split(separator: ",") where !part.trimmed.isEmpty {

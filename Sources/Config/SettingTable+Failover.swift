@@ -16,17 +16,19 @@ extension Setting {
                 What happens to a primary that loses contact with a majority of the voters, and so cannot \
                 renew its lease (see lease_duration). With 'stop', Postgres is killed. With 'suspend', \
                 Postgres is paused for up to 20s. If no other member was promoted in that time, Postgres \
-                continues and all sessions survive. The setting applies only while the primary uses \
-                synchronous replication. Clusters that were created before release 0.5 use 'stop'.
+                continues and all sessions survive. 'suspend' applies only while commits wait for a \
+                synchronous standby. A primary that replicates asynchronously, or that has a \
+                watchdog_device, is always killed, as with 'stop'. Clusters that were created before release \
+                0.5 use 'stop'.
                 """),
         Setting(
             "heartbeat_interval", \.heartbeatInterval,
             SettingKind<Duration>.duration(.milliseconds(20)...(.seconds(20))).orUnset, in: .failover,
             change: .restart, default: "lease_duration / 10", example: "500ms",
             help: """
-                How often the leader (normally the primary's agent) sends a heartbeat to the voters. \
-                Heartbeats renew the lease, which allows the primary to accept writes. Up to three \
-                heartbeats can be lost without putting the lease at risk.
+                How often the leader (the agent that the voters elected, normally on the primary's node) \
+                sends a heartbeat to the voters. Heartbeats renew the lease, which allows the primary to \
+                accept writes. Up to three heartbeats can be lost without putting the lease at risk.
                 """),
         Setting(
             "watchdog_device", \.watchdogDevice, SettingKind<String>.path.orUnset, in: .failover,
@@ -54,9 +56,10 @@ extension Setting {
                 only the old primary had are lost. With 'quorum', no acknowledged commit is lost, because \
                 each commit waits until enough synchronous standbys have it. If too few standbys respond for \
                 longer than sync_drop, the primary stops waiting for them. There is then no automatic \
-                failover until they are back. 'quorum_strict' is like 'quorum', but the primary never stops \
-                waiting, so commits block until the standbys are back. 'auto' behaves like 'off' until three \
-                data members in the primary region have valid data, and like 'quorum' from then on.
+                failover until those standbys are back. 'quorum_strict' is like 'quorum', but the primary \
+                never stops waiting, so commits block until the standbys are back. 'auto' behaves like 'off' \
+                until three data members in the primary region have valid data, and like 'quorum' from then \
+                on.
                 """),
         Setting(
             "maximum_lag_on_failover", \.maximumLagOnFailover, .size(0...(1 << 40)), in: .failover,
@@ -72,8 +75,9 @@ extension Setting {
             help: """
                 A limit on a standby's replay backlog: the estimated time that it needs to replay the WAL \
                 that it has already received. If the estimate stays above this limit for 30 seconds, the \
-                standby is reported as not ready. Such a standby can still be promoted if no other member \
-                could accept writes sooner.
+                standby is reported as not ready. A failover prefers a standby that is ready. The limit does \
+                not forbid a promotion, however: a standby above the limit is still promoted if no other \
+                member could accept writes sooner.
                 """),
         Setting(
             "drain_timeout", \.drainTimeout, .duration(.zero...(.seconds(300))), in: .failover,
@@ -114,8 +118,9 @@ extension Setting {
             example: "ams",
             help: """
                 Additional regions whose members act as synchronous standbys, together with the members of \
-                the primary region. For a failover, at least half of the members of all these regions \
-                together must then be reachable. An unreachable region can therefore block failover, until \
+                the primary region. A failover must find every acknowledged commit before it promotes a \
+                standby. To do so, it must reach at least half of the members, counted over the primary \
+                region and these regions together. An unreachable region can therefore block failover, until \
                 the region is back or you remove it from this setting. All standbys in these regions stream \
                 directly from the primary, regardless of the setting cascade. This setting has no effect \
                 when synchronous_mode is 'off'. The cluster uses the value on the current primary, so set \
@@ -127,9 +132,10 @@ extension Setting {
             change: .reload,
             help: """
                 How long a member may be unreachable before it is removed automatically, together with its \
-                replication slots, as if by 'matriarch member remove'. Time before the current primary was \
-                elected does not count. A voter is removed only if the cluster can survive another failure \
-                afterwards: at least three voters must remain, and two of them must be able to become the \
+                replication slots, as if by 'matriarch member remove'. The time starts again from zero \
+                whenever a new primary is elected. A member without a vote is always removed after this \
+                time. A voter is removed only if the cluster can survive another failure afterwards: at \
+                least three reachable voters must remain, and two of them must be able to become the \
                 primary. The cluster uses the value on the current primary, so set the same value on all \
                 members.
                 """),

@@ -127,9 +127,10 @@ extension Setting {
                 base backups must use TLS, and the connecting node must present a member's certificate. \
                 Postgres then also presents this node's certificate to applications, instead of \
                 ssl_cert_file. If tls_ca_file is not set, the certificates are derived from the cluster \
-                secret. 'offer' is a transitional value: a node with 'offer' works with nodes that have \
-                either of the other values. To change the setting in a running cluster, first set 'offer' on \
-                every node, one at a time, and then set the final value.
+                secret. With 'offer', the node presents its certificate but does not require one from other \
+                nodes, so replication is still authenticated by password. A node with 'offer' can therefore \
+                replicate with nodes that have 'off' or 'require'. To change the setting in a running \
+                cluster, first set 'offer' on every node, one at a time, and then set the final value.
                 """),
     ]
 
@@ -140,10 +141,12 @@ extension Setting {
             help: """
                 The connection string of a primary outside this cluster. A cluster that is created with this \
                 setting is a standby cluster: it clones that primary and replicates from it until you run \
-                `matriarch cluster promote`. Until the promotion, the cluster uses the value that is set on \
-                its current leader. After the promotion, the setting may stay in the file. Do not add this \
-                setting to an ordinary cluster that already exists: it does not become a standby cluster, \
-                and it starts no primary as long as any data member has the setting.
+                `matriarch cluster promote`. Until then, the members elect a leader, which is the member \
+                that streams from the outside primary. The leader connects with the value in its own file, \
+                so set the same value on all members. After the promotion, the setting is no longer needed, \
+                and it is safer to remove it. Adding the setting to an existing ordinary cluster does not \
+                make it a standby cluster. Instead, that cluster starts no primary, not even in a failover, \
+                as long as any reachable data member has the setting.
                 """),
         Setting(
             "standby_source_password_file", \.standbySourcePasswordFile, SettingKind<String>.path.orUnset,
@@ -194,28 +197,30 @@ extension Setting {
         Setting(
             "tags", \.tags, .tags, in: .node, change: .restart, example: "nofailover, rack=b2",
             help: """
-                Tags that control how the cluster uses this node. With 'nofailover', the node never becomes \
-                the primary. With 'nosync', it is never a synchronous standby, and a failover does not rely \
-                on it. With 'noloadbalance', proxy_readonly_port never routes to this node, and its HTTP \
-                endpoint /replica never returns 200. With 'clonefrom', new standbys take their base backup \
+                Tags that control how the cluster uses this node. 'nofailover' keeps the node from becoming \
+                the primary, unless it is the only voter. 'nosync' keeps it from being a synchronous \
+                standby, so commits never wait for it and a failover does not need to reach it. \
+                'noloadbalance' keeps read traffic away: proxy_readonly_port skips the node, and its HTTP \
+                endpoint /replica never returns 200. 'clonefrom' makes new standbys take their base backup \
                 from this node instead of from the primary. These four tags also accept a boolean, as in \
-                'nofailover=false'. 'priority=N' decides between standbys that have the same WAL: the one \
-                with the highest priority is promoted. The default priority is 1, and 0 means nofailover. \
-                Patroni's 'failover_priority=N' is used if priority is not set. With 'replicatefrom=NODE', \
-                this node streams from the standby NODE, as long as NODE streams from the primary and this \
-                node is not needed as a synchronous standby. With 'delay=1h', this node replays WAL with \
-                that delay and does not vote; a delay implies nofailover, nosync and noloadbalance. Any \
-                other key=value is a label for your own use, which Matriarch ignores.
+                'nofailover=false'. 'priority=N' decides between standbys that have the same WAL: the \
+                highest N is promoted. The default priority is 1, and 0 means nofailover. \
+                'failover_priority=N' is Patroni's name for priority, and applies only if priority is not \
+                set. 'replicatefrom=NODE' makes this node stream from the standby NODE. It applies only \
+                while NODE streams from the primary and this node is not needed as a synchronous standby. \
+                'delay=1h' makes this node replay WAL one hour late. A delayed node does not vote, and also \
+                counts as nofailover, nosync and noloadbalance. Any other key=value is a label for your own \
+                use, which Matriarch ignores.
                 """),
         Setting(
             "clone_from", \.cloneFrom, .choice, in: .node, change: .reload,
             help: """
                 Where this node gets its data when it is cloned. With 'repository', it restores the newest \
-                backup, and copies from another member if the restore fails. With 'auto', the node uses the \
-                backup only if the data is 1 GB or larger and the next backup is not overdue; otherwise it \
-                copies from a member. With 'repository' or 'auto', a standby also fetches WAL from the \
-                backup repository if the primary has already removed that WAL. With 'member', the node \
-                always copies from another member and does not use the repository.
+                backup from the backup repository, and copies from another member if the restore fails. With \
+                'auto', the node uses the backup only if the data is 1 GB or larger and the next backup is \
+                not overdue; otherwise it copies from a member. With 'repository' or 'auto', a standby also \
+                fetches WAL from the backup repository if the primary has already removed that WAL. With \
+                'member', the node always copies from another member and does not use the repository.
                 """),
         Setting(
             "data_directory", \.dataDirectory, .path, in: .node, change: .nodeRestart,
@@ -330,16 +335,18 @@ extension Setting {
             in: .ports, change: .restart, default: "no unix socket", example: "/var/run/postgresql",
             help: """
                 A directory in which the proxy creates a Unix socket for proxy_port, so that psql without a \
-                host name connects to the primary. Clients on this socket must give a password, as on the \
-                TCP port. If systemd runs the proxy, the directory must be under /run.
+                host name connects to the primary. The socket always routes to Postgres on the current \
+                primary, and never to the pooler at proxy_pooler_port. Clients on this socket must give a \
+                password, as on the TCP port. If systemd runs the proxy, the directory must be under /run.
                 """),
         Setting(
             "proxy_pooler_port", \.proxyPoolerPort, .portOrOff, in: .ports, change: .restart,
             help: """
-                The port of a connection pooler that you run on every data node. If it is set, proxy_port \
-                routes connections to the pooler on the primary's node instead of to Postgres. Configure the \
-                pooler to connect to the socket in proxy_socket_directory, which always routes to Postgres \
-                itself.
+                The port of a connection pooler that you run on every data node. If it is set, TCP \
+                connections to proxy_port are routed to the pooler on the primary's node instead of to \
+                Postgres. Configure the pooler to connect to the proxy's Unix socket in \
+                proxy_socket_directory. This does not create a loop, because that socket bypasses the pooler \
+                and always routes to Postgres on the current primary.
                 """),
         Setting(
             "proxy_protocol", \.proxyProtocol, .choice, in: .ports, change: .restart,
@@ -394,10 +401,10 @@ extension Setting {
             example: "/etc/matriarch/operator.password",
             help: """
                 A file (mode 0600) that contains the password of operator_role. The password is set when the \
-                cluster is created. Members that join later get the password from the cluster, and report it \
-                if their file contains a different one. To change the password, use 'matriarch password \
-                rotate', which does not update this file. Instead of using a file, you can put the password \
-                in the environment variable OPERATOR_PASSWORD.
+                cluster is created. Members that join later get the password from the cluster, and report a \
+                mismatch if their file contains a different one. To change the password, use 'matriarch \
+                password rotate', which does not update this file. Instead of using a file, you can put the \
+                password in the environment variable OPERATOR_PASSWORD.
                 """),
         Setting(
             "replication_password_file", \.replicationPasswordFile, SettingKind<String>.path.orUnset,
@@ -432,8 +439,10 @@ extension Setting {
             "hook_timeout", \.hookTimeout, .duration(.seconds(1)...(.seconds(60))), in: .telling,
             change: .reload,
             help: """
-                How long hook_command may run before it is killed. A promotion waits for the hook once, \
-                before the promotion begins, so a slow hook can delay it by up to this time.
+                How long hook_command may run before it is killed. Before a standby is promoted, the agent \
+                calls the hook with the argument 'before-promote' and waits for that call to finish. A slow \
+                hook can therefore delay a failover or switchover by up to this time. The promotion does not \
+                wait for any later call, and continues even if the hook fails or is killed.
                 """),
     ]
 }
