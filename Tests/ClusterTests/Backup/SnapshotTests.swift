@@ -124,7 +124,7 @@ extension RealPostgres {
             #expect(Files.exists(copy.directory + "/matriarch.renaming"))
             try node.configure(["postgres_bin_directory": node.postgresBin])
             let said = try node.order("adopt", copy.directory).output
-            #expect(said.contains("their slots: feed") && said.contains("stay in force"), "\(said)")
+            #expect(said.contains("those slots: feed") && said.contains("stay in force"), "\(said)")
             try story.begin(cluster, with: copy)
         }
     }

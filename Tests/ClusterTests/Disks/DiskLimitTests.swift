@@ -76,7 +76,7 @@ extension RealPostgres {
                 first.log().contains("event=disk-read-only")
                     && cluster.nodes.contains { $0.log().contains(#/public.orders in .*event=disk-filling/#) }
             }
-            #expect(try survivor.order("status").output.contains("(disk_read_only_at): a disk of"))
+            #expect(try survivor.order("status").output.contains("(disk_read_only_at): a disk on"))
             try cluster.until("the open transaction is ended") { (try? begun.run("select 1")) == nil }
 
             try levelDisks(of: cluster, refusing: application)
