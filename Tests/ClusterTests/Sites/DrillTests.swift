@@ -60,7 +60,7 @@ extension RealPostgres {
                     wrong.status == 1 && wrong.error.contains("password authentication failed"), "\(wrong)")
                 try first.until("the plan names the slot", within: Arena.timeout) {
                     try first.nodes[0].command(try sites.demotion(of: first) + ["--dry-run"]).output
-                        .contains("the logical slots cdc were dropped")
+                        .contains("the logical slots cdc will be dropped")
                 }
                 try sites.move(from: first)
                 try untilMoved(from: first, sites)
@@ -230,7 +230,7 @@ extension RealPostgres {
                 }
 
                 let question = try first.nodes[0].commandAtTerminal(try sites.demotion(of: first))
-                #expect(question.status == 1 && question.output.contains("keeps at most 1"), "\(question)")
+                #expect(question.status == 1 && question.output.contains("saves at most 1"), "\(question)")
                 #expect(count("cluster-demoted", at: first) == 0)
 
                 let told = try first.nodes[0].demand(try sites.demotion(of: first), within: Arena.timeout)

@@ -89,7 +89,7 @@ extension RealPostgres {
             try first.until("it has decided") {
                 let check = try old.command("status", "--check")
                 return check.status == 0
-                    || (check.output + check.error).contains("not open yet: standby_source")
+                    || (check.output + check.error).contains("does not accept writes yet: standby_source")
             }
             try new.stop()
             try new.start()

@@ -38,7 +38,7 @@ extension RealPostgres {
 
                 try member.stop()
                 try removeWAL(of: member, cluster)
-                let log = try expect(member, in: cluster, logs: "fetched from the backup", member.start)
+                let log = try expect(member, in: cluster, logs: "fetching WAL from the backup", member.start)
                 #expect(!log.contains("event=clone "))
 
                 let file = try #require(try member.value("select pg_relation_filepath('big')"))

@@ -112,7 +112,7 @@ extension RealPostgres {
             try source.run(
                 "update pg_database set datcollate = 'C.utf8', datcollversion = '2.17' where oid = 1")
             try follow(pair.first)
-            try untilTold("C library 2.17")
+            try untilTold("version 2.17 of the C library")
             try source.run(
                 """
                 create role limited login replication password 'plain';

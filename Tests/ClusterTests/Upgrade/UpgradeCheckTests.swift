@@ -125,8 +125,11 @@ extension RealPostgres {
             try session.run("select pg_create_physical_replication_slot('barman')")
             try node.createSubscriptions(11)
             let warned = try dryRun(on: node)
-            expect(warned, 0, "ALTER ROLE ALL sets: app.key\n", "physical replication slots: barman\n")
-            #expect(warned.output.contains("there are 11 subscriptions") == (major == "18"), "\(warned)")
+            expect(
+                warned, 0, "settings made with ALTER ROLE ALL: app.key\n",
+                "physical replication slots: barman\n")
+            #expect(
+                warned.output.contains("too low for the 11 subscriptions") == (major == "18"), "\(warned)")
         }
 
         @Test("Adopted data has another first role and no checksums, and its agent dies in a rehearsal")
@@ -190,7 +193,7 @@ extension RealPostgres {
                 let isAway = Condition("it is away") { $0.member(standby.name)?.reachable == false }
                 try cluster.until(isAway, seenBy: [primary])
                 expect(
-                    try dryRun(on: primary), 0, "on \(standby.name): it is away",
+                    try dryRun(on: primary), 0, "on \(standby.name): this member is unreachable",
                     "only way to roll back is to restore")
                 try cluster.machine.makeDirectory(standby.dataDirectory + ".rehearsal")
                 try standby.start()
