@@ -111,7 +111,7 @@ extension RealPostgres {
                 try away.losePower()
                 try rotate(words, on: asked) {
                     try cluster.until("the leader has accepted it") {
-                        primary.log().contains("replaced (asked by")
+                        primary.log().contains("replaced at an operator's request")
                     }
                     try primary.losePower()
                     try away.returnPower()
@@ -137,7 +137,7 @@ extension RealPostgres {
                 try primary.cut(.everything)
                 try rotate(["secret", "rotate"], on: primary) {
                     try cluster.until("the leader has accepted it") {
-                        primary.log().contains("replaced (asked by")
+                        primary.log().contains("replaced at an operator's request")
                     }
                     try cluster.until(.primary(isNot: primary.name), seenBy: others, within: Arena.timeout)
                     #expect(try cluster.nodes.allSatisfy { try secret(of: $0) == first })
