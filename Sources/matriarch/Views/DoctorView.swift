@@ -29,7 +29,7 @@ struct DoctorView {
             }
         guard findings.contains(where: { $0.isAdvice == true }) else { return problems }
         return problemCount == 0
-            ? problems + ", if the setup that the warnings above describe is intentional"
+            ? problems + ". Check that the warnings above describe a setup that you intended"
             : problems + ". The other warnings describe a setup that may be intentional"
     }
 

@@ -66,7 +66,7 @@ struct RotationStory: Encodable {
             lines.append(
                 "Clients should replace their sslrootcert file with the output of "
                     + "`matriarch certificate authority`; "
-                    + "the old file stays valid after this rotation and the next 3")
+                    + "the old file stays valid after this rotation and the next 3 rotations")
         }
         return RotationStory(lines, progress, away: away)
     }

@@ -133,7 +133,7 @@ final class RepositoryHandler {
             guard change.has(.yes) else {
                 let reason =
                     "the repository can't be tested on \(absent): wait until `matriarch status` shows "
-                    + "the state started, or add --yes to skip the test there"
+                    + "the state 'started', or add --yes to skip the test there"
                 return change.call.fail(.tryAgain, reason)
             }
             change.lines.append(

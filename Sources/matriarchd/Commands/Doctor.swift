@@ -217,8 +217,8 @@ final class Doctor {
                 ? "" : ". A primary whose clock is wrong takes no backup"
             return Finding(
                 .warning, "clock",
-                "its clock is \(abs(offset)) ms \(way) the clock of \(name): timestamps in logs and events "
-                    + "are out of order, but the primary's lease does not depend on the clocks agreeing"
+                "its clock is \(abs(offset)) ms \(way) the clock of \(name): timestamps in logs and "
+                    + "events are out of order. The primary's lease is not affected"
                     + held,
                 remedy: "synchronize the clocks: run `apt install chrony` on each member",
                 node: answer.member.name)

@@ -28,9 +28,9 @@ enum ProxyFindings {
             return [
                 Finding(
                     .alarm, "access",
-                    "the proxy is turned off on this member, but the access rules need it to see client "
-                        + "addresses. While this member is the primary or serves reads, the proxies on the "
-                        + "other nodes refuse client connections",
+                    "the proxy is turned off on this member, but the access rules need the proxy to "
+                        + "pass on client addresses. While this member is the primary or serves reads, "
+                        + "the proxies on the other nodes refuse client connections",
                     remedy: "set proxy_port on that node, and restart the agent")
             ]
         }

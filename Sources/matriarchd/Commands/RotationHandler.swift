@@ -47,8 +47,8 @@ final class RotationHandler {
 
     private static let derivedAuthority =
         "replication_certificates derives its certificates from the cluster secret, so a rotation would stop "
-        + "replication. First set replication_certificates to 'offer' and then to 'off' on every node, "
-        + "and let `matriarch config set tls=on` protect replication"
+        + "replication. First set replication_certificates to 'offer' on every node, then to 'off' on every "
+        + "node. Use `matriarch config set tls=on` to protect replication instead"
 
     private func rotatePassword(_ call: ControlCall, _ document: ClusterDocument) {
         guard let role = call.arguments[.role].flatMap(RotatedRole.init) else {

@@ -127,7 +127,7 @@ final class ScheduleKeeper {
             } else if let target = answer.target, let version = answer.document {
                 stage = .switching(command, to: target, version)
             } else {
-                end(command, .notice, "is not needed: \(answer.lines.joined(separator: "; "))")
+                end(command, .notice, "was not needed: \(answer.lines.joined(separator: "; "))")
             }
         }
         switchovers.submit(wish)

@@ -70,7 +70,7 @@ final class ProxyLink {
             case .connected: self?.connected()
             case .lost(let reason): self?.lost(reason)
             // Right after a switchover the former primary's last news of another is of an older epoch.
-            case .ignored(let reason): Log.info("the proxy ignored a routing update: \(reason)")
+            case .ignored(let reason): Log.info("the proxy ignored a routing update (\(reason))")
             case .refused(let reason): Log.error("the proxy refused this agent's connection: \(reason)")
             }
         }

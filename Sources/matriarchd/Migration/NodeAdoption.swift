@@ -84,15 +84,15 @@ struct NodeAdoption {
             }
         } else if configuration.bootstrapExpect == 1 {
             found.append(
-                "\(directory) is the data directory of a standby, which can only join a cluster: "
-                    + "adopt the primary's data directory on the primary's node. On this node, set peers "
-                    + "and leave bootstrap_expect out")
+                "\(directory) is the data directory of a standby, which can only join a cluster. First "
+                    + "adopt the primary's data directory on the primary's node. Then, on this node, "
+                    + "set peers and leave bootstrap_expect out")
         } else if let own = adoption.systemIdentifier,
             let theirs = PeerSystem(configuration: configuration).identifier, theirs != String(own)
         {
             found.append(
-                "\(directory) belongs to another system (its system identifier is \(own), the "
-                    + "cluster's is \(theirs)): adopt a standby of the cluster's primary, or start "
+                "\(directory) belongs to another system (its system identifier is \(own), the cluster's "
+                    + "is \(theirs)). Adopt a standby of the cluster's primary, or start "
                     + "matriarchd without data so that it clones the data from the cluster")
         }
         do { try configuration.checkNeverRan() } catch { found.append("\(error)") }
@@ -141,8 +141,8 @@ struct NodeAdoption {
         guard identifier == origin.systemIdentifier else { return try configuration.checkNeverRan() }
         guard state.isTorn else { return }
         throw StartError(
-            "this copy was taken while the member was being cloned or rewound (according to "
-                + "\(state.path)): adopt another copy"
+            "this copy of the data directory was taken while the member was being cloned or rewound "
+                + "(according to \(state.path)): adopt another copy"
         )
     }
 
@@ -166,9 +166,9 @@ struct NodeAdoption {
         guard origin.hasSecret(hexadecimal: secret.hexadecimal) || rotated?.successor(of: secret) != nil
         else { return }
         throw StartError(
-            "\(path) holds the secret of the cluster that this copy came from: run 'matriarch secret "
-                + "create --output FILE', and set cluster_secret_file to FILE on all nodes of the new "
-                + "cluster")
+            "\(path) holds the secret of the cluster that this copy came from. First run 'matriarch "
+                + "secret create --output FILE'. Then set cluster_secret_file to FILE on all nodes of "
+                + "the new cluster")
     }
 
     private func setAside(_ state: CopiedState, _ origin: CopyOrigin) throws -> [String] {

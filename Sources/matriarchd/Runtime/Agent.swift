@@ -409,8 +409,8 @@ extension Agent: PeerNetworkDelegate {
     private func tellMisunderstood(_ peer: PeerIdentity, _ error: EnvelopeError) {
         complain(
             .notUnderstood,
-            "runs matriarchd \(Release.version), and \(peer.name), whose matriarchd is "
-                + "\(peer.agentVersion), sent \(error)")
+            "runs matriarchd \(Release.version), and \(peer.name) runs \(peer.agentVersion). "
+                + "\(peer.name) sent \(error)")
     }
 
     /// A peer tries again and again, so the alarm ends when it has not failed for a while.

@@ -103,8 +103,7 @@ final class SettingsCheck {
             + found.problems.prefix(1).map {
                 ReadinessFault(
                     .settings, "its agent would not start again: \($0)",
-                    remedy: "fix the error on \(name); run `matriarchd --check-config` there to "
-                        + "list all errors")
+                    remedy: "run `matriarchd --check-config` on \(name) to list all errors, then fix them")
             }
     }
 

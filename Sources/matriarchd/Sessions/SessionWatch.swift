@@ -37,7 +37,8 @@ final class SessionWatch {
             try keys?.write() ?? SessionKeys.remove(of: instance)
         } then: { [weak self] result in
             let text = result.map { _ in String?.none }.get {
-                "the proxy lacks the keys that it needs to keep TLS sessions open during a switchover: \($0)"
+                "TLS sessions may be disconnected in a switchover, because the proxy's file of TLS "
+                    + "private keys (session-keys) can't be updated: \($0)"
             }
             if let text, text != self?.failure { self?.tell(.certificate, .warning, text) }
             self?.failure = text
@@ -67,6 +68,6 @@ final class SessionWatch {
         let reasons = lost == 0 ? "" : ", and \(lost) ended (\(SessionObstacle.listed(ended)))"
         tell(
             .sessionsMoved, lost == 0 ? .notice : .warning,
-            "of the sessions through the proxy on \(node.me), \(moved) moved to the new primary\(reasons)")
+            "sessions through the proxy on \(node.me): \(moved) moved to the new primary\(reasons)")
     }
 }

@@ -79,8 +79,8 @@ struct ChangeCheck {
             return "a cluster can't be renamed: set cluster_name back to '\(document.clusterName)'"
         case "node_kind" where change.new != document.member(MemberID(running.nodeName))?.kindName:
             return
-                "node_kind can't be changed while the node is a member: run `matriarch member remove` and "
-                + "let the node join again"
+                "node_kind can't be changed while the node is a member: first run `matriarch member "
+                + "remove`, then let the node join again"
         case "state_directory" where !Files.isSame(change.old, change.new):
             return "the member's state is not in that directory: " + move
         case "data_directory" where running.nodeKind == .data && !Files.isSame(change.old, change.new):

@@ -57,7 +57,7 @@ extension PeerCertificate {
         guard instance.replicationTLS != nil, !isNamedByCommonName else { return }
         throw StartError(
             "tls_certificate_file: the certificate's common name (CN) must be the node_name when "
-                + "replication_certificates is used, because Postgres checks no other name in the certificate"
+                + "replication_certificates is used. Postgres checks no other name in the certificate"
         )
     }
 }

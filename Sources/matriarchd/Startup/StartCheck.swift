@@ -54,8 +54,8 @@ extension Configuration {
         let document = state?.hard.committed?.document
         guard let refusal = refusal(ofLease: document?.lease ?? leaseDuration) else { return }
         let remedy =
-            ". Remove the setting watchdog_device, change the cluster's lease_duration with `matriarch "
-            + "config set`, and then set watchdog_device again"
+            ". First remove the setting watchdog_device. Then change the cluster's lease_duration with "
+            + "`matriarch config set`. Finally set watchdog_device again"
         throw StartError(refusal + (document == nil ? "" : remedy))
     }
 

@@ -65,8 +65,8 @@ final class Disks: Sendable {
             return Missing(
                 reason: "the agent can't tell whether this node's disks are mounted: \(error)",
                 remedy:
-                    "make that file readable, or remove it if it is Matriarch's own list of this node's "
-                    + "disks and is damaged"
+                    "make that file readable. If it is Matriarch's own list of this node's disks and is "
+                    + "damaged, remove it"
             )
         }
     }

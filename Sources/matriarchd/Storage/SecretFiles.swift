@@ -91,7 +91,7 @@ struct SecretFiles: Sendable {
             if member.name == node {
                 let cause =
                     member.notReady.first?.reason ?? member.reason
-                    ?? "that member has not started to use the new keys yet"
+                    ?? "that member has not started to use the new secret yet"
                 let remedy =
                     "fix the cause, and the member then catches up automatically; see matriarch "
                     + "explain \(node)"

@@ -72,9 +72,9 @@ struct StateDirectory {
                 "the state in \(path) is damaged in both copies (\(damage)). It held this "
                     + "member's term, vote "
                     + "and cluster configuration; without it the member must not vote. Check the disk "
-                    + "for faults. If another "
-                    + "member is the primary, this node can join again as a new instance and clone its "
-                    + "data from the primary: move state.a and state.b away and start matriarchd"
+                    + "for faults. If another member is the primary, move state.a and state.b away and "
+                    + "start matriarchd. This node then joins again as a new instance and clones its "
+                    + "data from the primary"
             )
         case .loaded(let bytes, _, let damaged):
             let durable = try decode(bytes)
