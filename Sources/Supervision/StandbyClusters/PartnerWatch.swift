@@ -103,8 +103,8 @@ extension Node {
         guard let host = partner.writer?.host, writesAsPrimary, !view.refusesWrites else { return nil }
         return .alarm(
             .splitBrain, of: me.name, "\(me): both this cluster and the other site at \(host) accept writes",
-            remedy: "keep the applications away from one site, save the rows that only that site has, "
-                + "and run `matriarch cluster demote` at that site; if Matriarch does not manage that "
-                + "site, stop its primary")
+            remedy: "first keep the applications away from one site. Then save the rows that only that "
+                + "site has. Then run `matriarch cluster demote` at that site, or stop its primary if "
+                + "Matriarch does not manage the site")
     }
 }

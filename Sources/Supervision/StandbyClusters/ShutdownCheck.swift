@@ -32,7 +32,8 @@ struct ShutdownCheck: Sendable {
         guard let server = view.server else { return }
         if server.systemIdentifier != system {
             doubt =
-                doubt ?? "\(server.host) was seen running with another system identifier than this cluster's"
+                doubt ?? "a different database system answered at \(server.host), so the source cluster "
+                + "could not be checked: the system identifier differs"
         } else if furthest.map(server.position.isPast) ?? true {
             furthest = server.position
         }

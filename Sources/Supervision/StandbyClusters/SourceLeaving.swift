@@ -40,13 +40,14 @@ extension Node {
         guard force || losses.isEmpty else {
             let remedy = Node.remedyForLoss(look)
             return .refused(
-                (shutdown + losses).joined(separator: "; ") + ". \(remedy), or accept the risk with --force")
+                (shutdown + losses).joined(separator: "; ") + ". \(remedy). "
+                    + "Alternatively, accept the risk with --force")
         }
         let steps = [
             "this cluster stops following the source cluster at WAL position \(end). "
                 + "A member that has all WAL up to that position will be promoted",
-            "if the source cluster runs again and has not been demoted, drop the replication "
-                + "slot \(document.sourceSlot) on it, or that slot will retain WAL",
+            "if the source cluster runs again and has not been demoted, drop its replication "
+                + "slot \(document.sourceSlot). Otherwise that slot will retain WAL",
         ]
         let lines = losses.map(AnswerLine.warning) + (shutdown + steps).map(AnswerLine.plain)
         if dryRun { return CommandAnswer(verdict: .accepted, content: lines) }
@@ -73,8 +74,9 @@ extension Node {
     private static func remedyForLoss(_ look: SourceView) -> String {
         look.server?.isPrimary == true
             ? "Demote the source cluster, or shut it down cleanly"
-            : "Keep the source cluster running until `matriarch status --check` passes on this "
-                + "cluster, then shut the source cluster down cleanly"
+            : "First start the source cluster if it is stopped. Keep it running until "
+                + "`matriarch status --check` passes on this cluster. Then shut the source cluster "
+                + "down cleanly"
     }
 
     /// A leader that did not stream during the shutdown gets the rest from a standby of the source.
@@ -102,14 +104,15 @@ extension Node {
         if let server = look.server, server.isPrimary {
             losses.append(
                 "the source cluster (\(server.host)) still accepts writes, "
-                    + "and this cluster will not receive them")
+                    + "which this cluster will not receive after its promotion")
         } else if look.shutdown == nil {
             losses.append(
                 "the received WAL does not end with a shutdown of the source cluster, so that cluster's "
                     + "last commits may be missing")
         } else if let doubt = leadership?.source.proof.doubt(aboutShutdownAt: end) {
             losses.append(
-                "the source cluster may have run after its shutdown, so commits may be missing (\(doubt))")
+                "the source cluster may have been started again after its shutdown, so later "
+                    + "commits may be missing (\(doubt))")
         }
         if let seen = leadership?.source.proof.furthest, seen.lsn > end.lsn {
             losses.append(
@@ -117,7 +120,9 @@ extension Node {
                     + "missing on this cluster")
         }
         if look.server?.isPrimary != true {
-            losses += look.doubts.map { "the source cluster may still accept writes (\($0))" }
+            losses += look.doubts.map {
+                "the source cluster's current state is uncertain, so it may still accept writes (\($0))"
+            }
         }
         if sourceMismatch != nil { losses.append("the source cluster's WAL differs from this cluster's") }
         return losses + [look.mismatch].compactMap(\.self)

@@ -107,7 +107,7 @@ extension Node {
             return "the host \(successor) in standby_source was promoted and accepts writes, so this "
                 + "cluster refuses writes, to prevent a split brain"
         }
-        return "standby_source is set on \(member), but the cluster is not demoted: this cluster "
-            + "refuses writes, to prevent a split brain"
+        return "standby_source is set on \(member), but this is not a standby cluster. To prevent a "
+            + "split brain, this cluster refuses writes"
     }
 }

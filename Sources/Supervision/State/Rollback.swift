@@ -114,7 +114,7 @@ extension Node {
         return .init(
             reason:
                 "\(names) can't vote after being restored to an older state, as from a snapshot. "
-                + "The state file is older than the one that other members have seen",
+                + "Other members have seen a newer version of the agent's state file",
             remedy: Node.rollbackRemedy)
     }
 

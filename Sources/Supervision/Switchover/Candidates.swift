@@ -105,7 +105,6 @@ extension Node {
         if able.contains(where: canLeadOn) { return "the switchover timed out" }
         let left = document?.voters.all.filter { $0 != me && isReachable($0) }.map(\.name) ?? []
         let names = left.isEmpty ? "none" : left.joined(separator: ", ")
-        return "the remaining voters could not elect a new primary, because fewer than a majority are "
-            + "reachable (reachable: \(names))"
+        return "too few other voters are reachable to elect a new primary (reachable: \(names))"
     }
 }

@@ -122,7 +122,7 @@ extension Node {
         guard let document, let left = replayLag(of: target), left > document.maximumLagOnFailover else {
             return nil
         }
-        return "\(target) has \(left.byteSize) left to replay, more than maximum_lag_on_failover "
+        return "\(target) has \(left.byteSize) of WAL left to replay, more than maximum_lag_on_failover "
             + "(\(document.maximumLagOnFailover.byteSize)): clients would be unable to write "
             + "during that replay"
     }

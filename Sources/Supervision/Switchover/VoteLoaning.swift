@@ -93,8 +93,8 @@ extension Node {
         guard !Voters(voters).isMajority({ $0 != target }) else { return [line] }
         return [
             line,
-            "until \(target) is primary, no leader can be elected without it: keep \(target) running "
-                + "and reachable",
+            "keep \(target) running and reachable until it is primary: during that time, "
+                + "no leader can be elected without it",
         ]
     }
 

@@ -101,11 +101,11 @@ extension Node {
             }
             return upgrade.awaited.contains(member.id)
                 ? "\(member.id) is upgraded by hard-linking its own data files, and then follows the primary"
-                : "\(member.id) is not waited for during the upgrade. If it has not received all "
-                    + "WAL by then, it will be cloned again"
+                : "\(member.id) is not waited for during the upgrade. If it misses any "
+                    + "WAL of the old version, it will be cloned again"
         }
         let wayBack =
-            "no standby can be spared to keep the old data: once PostgreSQL \(upgrade.to) has "
+            "no standby can be spared to keep the old data. After PostgreSQL \(upgrade.to) has "
             + "started, the only way to roll back is to restore a backup taken before the upgrade"
         return [
             "new client connections must wait while \(me) runs pg_upgrade --link from "
@@ -177,14 +177,14 @@ extension Node {
                     + "is lost, every write is stored on only one disk"
                 : "Until then, the cluster has one standby fewer"
             warnings.append(
-                "\(reserve) keeps the data of PostgreSQL \(upgrade.from), so it is stopped and can't "
-                    + "take over until you run `matriarch upgrade finish` or `matriarch upgrade "
+                "\(reserve) keeps the data of PostgreSQL \(upgrade.from) for a rollback. It is stopped "
+                    + "and can't take over until you run `matriarch upgrade finish` or `matriarch upgrade "
                     + "rollback`. \(limit)")
         }
         if !upgrade.isTended, let failure = upgrading.tendingFailure {
             warnings.append(
-                "updating the planner statistics or the backup repository after the change of "
-                    + "PostgreSQL version failed, and will be tried again: \(failure)")
+                "after the change of PostgreSQL version, the planner statistics or the backup "
+                    + "repository could not be updated. The update will be tried again: \(failure)")
         } else if upgrade.isInForce, !upgrade.isTended {
             warnings.append(
                 "the planner's statistics are being gathered: queries may be slow until that is done")

@@ -92,8 +92,9 @@ extension Rule {
             let reason = node.upgradeRefusal ?? ""
             if node.isReplayPaused {
                 return .wait(
-                    "\(reason). This member can't be cloned again, because its WAL replay was "
-                        + "paused. To allow the clone, remove <data_directory>.paused")
+                    "\(reason). This member must be cloned again, but its WAL replay was "
+                        + "paused, which blocks the clone. To allow the clone, remove <data_directory>.paused"
+                )
             }
             guard node.isSourceReachable else {
                 return .wait("\(reason). This member must be cloned again, but no primary is available")

@@ -176,8 +176,8 @@ struct RepositoryArguments {
         }
         guard values["AWS_SESSION_TOKEN", default: ""].isEmpty else {
             throw problem(
-                "keys with a session token expire, and WAL archiving would then stop: use "
-                    + "permanent access keys"
+                "AWS_SESSION_TOKEN is set, so these S3 keys are temporary. WAL archiving would stop "
+                    + "when they expire: use permanent access keys"
             )
         }
         if let why = Self.refusal(toSecret: key) ?? Self.refusal(toSecret: secret) {

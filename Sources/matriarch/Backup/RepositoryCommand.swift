@@ -27,7 +27,7 @@ struct RepositoryCommand: Subcommand {
         {
             let question =
                 "This turns backups off. Data written from now on can't be restored, and the agents "
-                + "discard the repository's keys.\n"
+                + "discard their credentials for the repository.\n"
             guard Conversation.confirm(question) else { return .refused }
         }
         var (lines, isChanged): ([String], Bool) = ([], false)
@@ -72,7 +72,7 @@ struct RepositoryCommand: Subcommand {
         ]
         let calls = payloads.compactMap { flag, payload in payload.map { common.merging([flag: $0]) { $1 } } }
         if !calls.isEmpty, invocation.has(.off) {
-            throw Problem(description: "--off: can't be combined with other backup settings")
+            throw Problem(description: "--off can't be combined with other backup settings")
         }
         return calls.isEmpty ? [common] : calls
     }

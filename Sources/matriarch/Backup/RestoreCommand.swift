@@ -101,9 +101,9 @@ struct RestoreCommand: Subcommand {
         let state = ["state.a", "state.b"].map { "\(configuration.stateDirectory)/\($0)" }
         if let file = state.first(where: Files.exists) {
             throw BackupError(
-                "a new cluster needs an empty node, but matriarchd has run here (\(file)). If "
-                    + "this node is not a member of any cluster, stop matriarchd and move the files "
-                    + "state.a and state.b out of that directory")
+                "a new cluster needs an empty node, but matriarchd has run here (\(file) exists). "
+                    + "If this node is not a member of any cluster, first stop matriarchd. Then move "
+                    + "the files state.a and state.b out of that directory")
         }
         for directory in [configuration.dataDirectory, configuration.dataDirectory + ".adopted"] {
             try RestoreDestination(directory).checkEmpty()
@@ -191,8 +191,8 @@ struct RestoreCommand: Subcommand {
             Transcript.complain(
                 "warning: could not read the cluster information that Matriarch keeps in the "
                     + "repository (\(why)). The access rules are therefore taken from the backup. "
-                    + "Check the timeline: it may belong to a copy of the cluster, not to the "
-                    + "original\n"
+                    + "Check the timeline: it may have been created by a restored copy of the "
+                    + "cluster, not by the original\n"
             )
         }
         if let damage = plan.damage { Transcript.complain("warning: \(damage)\n") }

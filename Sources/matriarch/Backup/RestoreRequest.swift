@@ -54,10 +54,10 @@ struct RestoreRequest {
         if !invocation.has(.repository),
             let flag = CommandTable.repositoryFlags.first(where: { invocation.has($0.id) })
         {
-            throw Problem(description: "--\(flag.name): needs --repository")
+            throw Problem(description: "--\(flag.name) needs --repository")
         }
         if invocation.has(.from), invocation.has(.repository) {
-            throw Problem(description: "--from and --repository exclude each other")
+            throw Problem(description: "--from and --repository can't be used together")
         }
         repository =
             invocation.has(.repository) ? try RepositoryArguments(invocation: invocation).repository() : nil
@@ -68,14 +68,14 @@ struct RestoreRequest {
             if let flag = [Flag.directory, .port].first(where: invocation.has) {
                 throw Problem(
                     description:
-                        "--\(flag): can't be used with --new-cluster, which takes this value "
+                        "--\(flag) can't be used with --new-cluster, which takes this value "
                         + "from the settings file"
                 )
             }
             guard invocation.has(.repository) else {
                 throw Problem(
                     description:
-                        "--new-cluster: needs --repository, because there is no running agent to "
+                        "--new-cluster needs --repository, because there is no running agent to "
                         + "ask for the repository"
                 )
             }

@@ -67,9 +67,9 @@ struct RestoreWork {
             if callOff == nil, Restore.unfinished(in: path) != nil {
                 throw BackupError(
                     "\(error)\n\(path) still holds the unfinished restore of \(name), and Postgres "
-                        + "is not running in it. The log of the WAL replay is \(log). Fix the "
-                        + "cause, if necessary in that directory's settings files, "
-                        + "and repeat the command to continue; or remove the directory")
+                        + "is not running in it. The log of the WAL replay is \(log). To continue, first "
+                        + "fix the cause (you may edit the directory's settings files). Then repeat "
+                        + "the command. To give up, remove the directory")
             }
             throw BackupError(
                 "\(callOff ?? "\(error)")\n\(path): Postgres is not running in this directory\(remove())")

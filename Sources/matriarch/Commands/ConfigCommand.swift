@@ -50,7 +50,7 @@ struct ConfigCommand: Subcommand {
         if let first = away.first, security.isTLSChanging {
             return
                 "the change of tls is waiting for \(away.joined(separator: ", ")), which can't be "
-                + "reached: bring the missing members back, or remove those that are gone for good "
+                + "reached. Bring the missing members back, or remove those that are gone for good "
                 + "(`matriarch member remove \(first)`)"
         }
         let names = pending.filter(\.reachable).map(\.name).joined(separator: ", ")

@@ -26,7 +26,7 @@ struct MemberChangeCommand: Subcommand {
             "matriarch secret rotate",
             "matriarch password rotate replication",
             "matriarch password rotate operator",
-            "Also change any secrets in the access rules (`matriarch access show`) at their issuer",
+            "Also change any secrets in the access rules (`matriarch access show`) where they were issued",
         ]
     }
 

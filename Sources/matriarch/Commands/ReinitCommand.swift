@@ -17,8 +17,8 @@ struct ReinitCommand: Subcommand {
                 return nil
             }
             return
-                "\(name) can't clone the source: "
-                + "\(source.failure ?? "the source has another system identifier")"
+                "\(name) can't clone the source cluster: "
+                + "\(source.failure ?? "its system identifier differs from this cluster's")"
         }
         return change.run(closing: "\(name) is cloned and streaming again") { report in
             guard let line = report.members.first(where: { $0.name == name }) else { return false }

@@ -31,7 +31,8 @@ struct RotateCommand: Subcommand {
             if !missing.isEmpty {
                 let names = SecurityStatus.laggards(missing, away: status.away)
                 throw Rotation.Failure(
-                    .tryAgain, "the previous rotation is not finished: the new keys have not reached \(names)"
+                    .tryAgain,
+                    "the previous rotation is not finished: the new keys have not yet reached \(names)"
                 )
             }
             return .planOfSecret(before, status)
@@ -40,7 +41,7 @@ struct RotateCommand: Subcommand {
         let (status, progress) = try rotation.carryOut(new) { status, security in
             let waiting = status.reachable(among: security.withFormerSecret)
             return waiting.isEmpty
-                ? nil : "the new keys are not yet in use on \(waiting.joined(separator: ", "))"
+                ? nil : "the new cluster secret is not yet in use on \(waiting.joined(separator: ", "))"
         }
         return .secret(progress, status)
     }

@@ -116,7 +116,7 @@ struct UpgradeCommand: Subcommand {
         if let seconds = report.seconds {
             conversation.tell(
                 "pg_upgrade --link took \((seconds * 10).rounded() / 10) s on a copy of the schema: expect "
-                    + "that much write downtime, and a few seconds more")
+                    + "writes to stop for that time plus a few seconds")
         }
         if report.obstacles.isEmpty { return (.done, report) }
         let reason = "the checks found obstacles to the upgrade; nothing was changed"
@@ -156,7 +156,7 @@ struct UpgradeCommand: Subcommand {
             switch judge(status) {
             case .lost:
                 return fail(
-                    .tryAgain, "the Raft leader changed before the operation started: run this command again")
+                    .tryAgain, "the leader changed before the operation started: run this command again")
             case .failed(let why): return fail(.refused, why)
             case .done: return conclude(answer, status, findings)
             case .opening: reason = status.reason ?? "the members are starting"
