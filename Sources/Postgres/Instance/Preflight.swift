@@ -36,7 +36,7 @@ extension PostgresInstance {
         throw Failure(
             "\(binDirectory) has Postgres \(major): only versions \(supported.lowerBound) to "
                 + "\(supported.upperBound) can be used"
-                + (isNewer ? ". To try this one anyway, set allow_newer_postgres = on" : ""))
+                + (isNewer ? ". To try this version anyway, set allow_newer_postgres = on" : ""))
     }
 
     /// Refuses releases in which a commit may not wait for standbys though the settings say so: a session
@@ -55,8 +55,8 @@ extension PostgresInstance {
             let least = PostgresVersion(major: major).firstMinorThatWaits, minor < least
         else { return nil }
         return Failure(
-            "synchronous_mode: during its startup, PostgreSQL \(major).\(minor) can acknowledge "
-                + "writes that no standby has received. This is fixed in \(major).\(least)"
+            "synchronous_mode is not safe with PostgreSQL \(major).\(minor), which can acknowledge writes "
+                + "during startup that no standby has received. This is fixed in \(major).\(least)"
         )
     }
 

@@ -30,8 +30,8 @@ struct Initialize {
             guard marker != nil else {
                 throw PostgresError.refused(
                     doing,
-                    "the directory already holds data, which is not left over from an interrupted "
-                        + "bootstrap: run `matriarch adopt` to use the data, or move it away"
+                    "the directory already holds data (not from an interrupted bootstrap). To use the data, "
+                        + "run `matriarch adopt`. Otherwise, move the data away"
                 )
             }
             try context.requireStopped(doing)

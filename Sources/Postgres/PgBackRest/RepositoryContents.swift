@@ -6,8 +6,8 @@ extension PgBackRest {
     package static let trialStanzaPrefix = "matriarch-trial-"
     package static let briefLimit = Duration.seconds(30)
     package static let adviceOnEmptiness =
-        "; the repository is empty: mount its disk, or initialize it by giving its location to "
-        + "`matriarch backup configure` again"
+        "; the repository is empty: mount its disk, or run `matriarch backup configure` again with the same "
+        + "location to initialize the repository"
 
     /// The stanzas in the repository, one for each cluster. The own stanza may be empty; `write` comes first.
     public func stanzas() throws(BackupError) -> [String] {
@@ -88,7 +88,7 @@ extension BackupError {
                 !repository.isEncrypted
                 ? "is encrypted: give its passphrase with --passphrase-file"
                 : description.contains("cipher header invalid")
-                    ? "is not encrypted, and encryption can begin only in a new repository"
+                    ? "is not encrypted, and only a new repository can be encrypted"
                     : "is encrypted with a different passphrase, and a repository's passphrase can't be "
                         + "changed"
             return BackupError("\(repository.location) \(cause)", status: status)

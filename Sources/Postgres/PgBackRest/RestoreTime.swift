@@ -117,8 +117,8 @@ public struct RestoreTime: Hashable, Comparable, Sendable, CustomStringConvertib
         let what = fitting.isEmpty ? "skipped this time" : "showed this time twice"
         let offsets = near.map { Self.text(offset: $0) }.joined(separator: " or ")
         throw BackupError(
-            "'\(text)': in this machine's time zone, the clocks \(what) because of a clock change: add the "
-                + "UTC offset \(offsets)")
+            "'\(text)': the clocks in this machine's time zone \(what) (daylight saving or another clock "
+                + "change). Add the UTC offset \(offsets)")
     }
 
     private static func text(offset: Int64) -> String {

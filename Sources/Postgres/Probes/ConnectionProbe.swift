@@ -118,9 +118,9 @@ public final class ConnectionProbe: Sendable {
         }
         if state.isAuthorization {
             return
-                "Postgres refuses the agent's own role (\(state): \(error.message)): check that the role "
-                + "exists and may log in, and that nobody changed \(AccessRules.hbaFile(instance)) or "
-                + "\(AccessRules.identFile(instance))"
+                "Postgres refuses the agent's own role (\(state): \(error.message)). Check that the role "
+                + "exists and may log in. Also check that nobody changed "
+                + "\(AccessRules.hbaFile(instance)) or \(AccessRules.identFile(instance))"
         }
         return "Postgres refuses the agent's sessions (\(state)): \(error.message)"
     }

@@ -31,8 +31,8 @@ struct BaseBackup {
             let bytes = try Files.listIfPresent(wal).reduce(0) { $0 + (Files.size(of: "\(wal)/\($1)") ?? 0) }
             context.verified.note(cloneWAL: bytes)
             context.note(
-                "the disk became full during the clone. The next attempt will reserve disk space for "
-                    + "the \(bytes.byteSize) of WAL that arrived during this attempt"
+                "the disk became full during the clone. The next attempt will reserve \(bytes.byteSize) for "
+                    + "WAL, the amount that arrived during this attempt"
             )
             throw error
         }
@@ -43,13 +43,14 @@ struct BaseBackup {
         if plan.isSourceDamaged {
             throw PostgresError.refused(
                 doing,
-                "the source server has damaged pages, so this member's old data is not removed to make "
-                    + "room for the clone: repair the source server, or enlarge this member's disk")
+                "there is no room for both the clone and this member's old data. The old data is kept, "
+                    + "because \(plan.source.member) has damaged pages. Repair \(plan.source.member), or "
+                    + "enlarge this member's disk")
         }
         guard context.instance.version.has(.backupTargets) else { return }
         context.note(
-            "\(plan.source.member) is verifying its page checksums first, because this member's old "
-                + "data must be removed before the clone"
+            "\(plan.source.member) is verifying its page checksums before this member's old data is removed "
+                + "to make room for the clone"
         )
         // Without WAL the source would wait for its archive, which may be what has filled the disks.
         try run(["--target=blackhole", "-X", "fetch", "--no-manifest"], needsWAL: false)
@@ -77,7 +78,7 @@ struct BaseBackup {
             let names = files.joined(separator: ", ")
             throw Damage(
                 files: files,
-                description: "\(doing): the source server has damaged pages that fail their checksum "
+                description: "\(doing): \(plan.source.member) has damaged pages that fail their checksum "
                     + "(\(names))")
         }
     }

@@ -22,8 +22,8 @@ struct Clone {
             let directory = instance.dataDirectory
             throw PostgresError.refused(
                 doing,
-                "\(directory) holds data from an adoption (`matriarch adopt`) that did not create a "
-                    + "cluster. A clone does not overwrite this data: move the directory away")
+                "\(directory) holds data from an unfinished adoption (`matriarch adopt`). A clone does not "
+                    + "overwrite this data: move the directory away")
         }
         // Nobody else may start Postgres in the old directory, or change it, meanwhile.
         if Files.isDirectory(instance.dataDirectory) {
@@ -151,9 +151,9 @@ struct Clone {
         let fetched = try LinkedSettings(source: session, backup: instance.unfinishedDirectory).fetch()
         guard areLinks, !fetched.isEmpty, DataDirectory.isAbsent(instance) else { return }
         context.note(
-            "these files are symbolic links on \(plan.source.member) but plain copies on this member. The "
-                + "copies are not updated, so create the links here "
-                + "too: \(fetched.joined(separator: ", "))")
+            "these files are symbolic links on \(plan.source.member), but were cloned as plain copies, "
+                + "which are not updated. Create the same links on this member: "
+                + "\(fetched.joined(separator: ", "))")
     }
 
     /// A base backup has the permissions of its source, and backup tools here may read as the group.
@@ -255,8 +255,8 @@ struct Clone {
         guard system == plan.systemIdentifier else {
             throw PostgresError.refused(
                 doing,
-                "the source server has system identifier \(system), but this cluster has "
-                    + "\(plan.systemIdentifier), so that server belongs to another cluster"
+                "the server to clone from belongs to another cluster: it has system identifier \(system), "
+                    + "but this cluster has \(plan.systemIdentifier)"
             )
         }
         let theirs = String(session.version.major)
@@ -264,8 +264,8 @@ struct Clone {
         guard theirs == ours else {
             throw PostgresError.refused(
                 doing,
-                "the source server runs Postgres \(theirs), but the binaries in \(instance.binDirectory) are "
-                    + "version \(ours)"
+                "the server to clone from runs Postgres \(theirs), but the binaries in "
+                    + "\(instance.binDirectory) are version \(ours)"
             )
         }
     }

@@ -36,7 +36,7 @@ struct OwnFiles {
         }
         let kept = aside.isEmpty ? "" : ". The previous files are kept as \(aside.joined(separator: ", "))"
         return [
-            "the clone uses the source server's configuration files, because this member's own configuration "
+            "the configuration files were taken from the clone, because this member's own configuration "
                 + "can't be used: \(reason)\(kept)"
         ]
     }

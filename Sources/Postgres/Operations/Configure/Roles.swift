@@ -25,8 +25,8 @@ struct Roles {
                 credentials.adminRole, attributes(of: credentials, session), superuser: true, session)
         {
             context.note(
-                "the role \(credentials.adminRole) was changed by hand; the agent has repaired the role, so "
-                    + "it may log in as a superuser again"
+                "the role \(credentials.adminRole) was changed by hand. The agent has repaired the role, "
+                    + "which may log in as a superuser again"
             )
             session = try context.openSession()
         }
@@ -61,8 +61,8 @@ struct Roles {
             try grantRewind(session, role)
         } catch {
             context.note(
-                "the role \(role) could not be granted the privileges for pg_rewind, so the former source "
-                    + "cluster would have to be cloned instead of rewound: \(error)")
+                "the role \(role) could not be granted the privileges for pg_rewind. To become a standby "
+                    + "cluster, the former source cluster will need a full clone. Cause: \(error)")
         }
     }
 

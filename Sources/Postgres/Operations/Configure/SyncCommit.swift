@@ -341,8 +341,8 @@ struct SyncCommit {
         }
         if !old.isEmpty {
             context.note(
-                "terminated \(old.count) statements that began before synchronous_commit was on, "
-                    + "because their writes could be lost in a failover"
+                "terminated \(old.count) statements whose writes could be lost in a failover: they began "
+                    + "before synchronous_commit was on"
             )
             for statement in old {
                 _ = try session.query(SynchronousSettings.endStatement, statement, until: context.deadline)

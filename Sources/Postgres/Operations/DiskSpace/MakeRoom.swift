@@ -17,8 +17,8 @@ struct MakeRoom {
         // A stopped standby reports no delay, and its data may be the operator's way back.
         let isDelayed = try StartSettings(context: context).settingAtStart("recovery_min_apply_delay") != "0"
         let advice =
-            "enlarge the disk of this standby: the agent will not free space by cloning it again, because "
-            + "it is a delayed standby (recovery_min_apply_delay)"
+            "enlarge the disk of this standby. The agent does not clone a delayed standby "
+            + "(recovery_min_apply_delay) again to free space"
         context.note(isDelayed ? advice : nil, ifNewAbout: "delayed clone")
         if isDelayed { return false }
         let instance = context.instance

@@ -175,7 +175,9 @@ struct Rewind {
         guard let match = output.firstMatch(of: pattern), let lsn = LSN(String(match.1)),
             Timeline(match.2) == fork.timeline, lsn <= fork.lsn, !output.contains("no rewind required")
         else {
-            throw Impossible("\(doing): the timelines diverged at \(fork), and pg_rewind says: \(output)")
+            throw Impossible(
+                "\(doing): the agent found that the timelines diverged at \(fork), but pg_rewind says: "
+                    + "\(output)")
         }
     }
 

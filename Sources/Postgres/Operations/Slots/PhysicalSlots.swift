@@ -61,8 +61,8 @@ struct PhysicalSlots {
         for name in unused where suffixes.contains(where: name.hasSuffix) {
             _ = try session.query("select pg_drop_replication_slot($1)", [name], until: context.deadline)
             context.note(
-                "the replication slot \(name) was dropped: the cluster that used the slot is now the source "
-                    + "that this cluster replicates from"
+                "the replication slot \(name) was dropped, because the standby cluster that used it is now "
+                    + "this cluster's source"
             )
         }
     }

@@ -27,8 +27,8 @@ struct SlotLoading {
             guard segments.contains(slot.restart.bytes / segmentBytes) else {
                 throw PostgresError.refused(
                     doing,
-                    "its consumer is so far behind that this member no longer has the WAL from "
-                        + "\(slot.restart)"
+                    "the slot's consumer is too far behind: it needs WAL from \(slot.restart), which this "
+                        + "member no longer has"
                 )
             }
             guard room > 0 else {

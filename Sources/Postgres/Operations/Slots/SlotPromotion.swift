@@ -36,8 +36,7 @@ struct SlotPromotion {
         } catch {
             context.note(
                 "the logical slots could not be brought up to date at the promotion. Their consumers may "
-                    + "receive changes a second time, and a slot that was dropped earlier may exist again: "
-                    + "\(error)"
+                    + "receive changes a second time, and a dropped slot may reappear. Cause: \(error)"
             )
         }
     }

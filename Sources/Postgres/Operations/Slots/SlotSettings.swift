@@ -37,7 +37,8 @@ struct SlotSettings {
             }
             if let (requested, value) = change, standbys != nil {
                 context.note(
-                    "\(Self.standbySlots) is set to '\(requested)', but this primary uses '\(value)'")
+                    "\(Self.standbySlots) is set to '\(requested)', but the agent has changed it to "
+                        + "'\(value)' on this primary")
             }
         } catch { failure = "the settings for replication slots cannot be updated: \(error)" }
         context.note(failure, ifNewAbout: "slot settings")

@@ -195,8 +195,7 @@ final class SourcePortWatch: Sendable {
             if let stream { return (address, stream.receiver) }
             if isOver {
                 lapse(
-                    "the member that replicates for this standby cluster was not streaming from the source "
-                        + "cluster's primary")
+                    "this standby cluster was not streaming from the source cluster's primary")
             }
         }
         return (address, nil)

@@ -22,7 +22,8 @@ struct Follow {
         let removed = try context.wal.removeHistories { $0 > upstream.timeline }
         if !removed.isEmpty {
             context.note(
-                "removed history files newer than timeline \(upstream.timeline) of the upstream server")
+                "removed history files newer than timeline \(upstream.timeline), which is the upstream "
+                    + "server's timeline")
         }
         let before = try? Files.readText(context.gate.serviceFile)
         // Clients of a new primary wait while its standbys make the first segment of its timeline.

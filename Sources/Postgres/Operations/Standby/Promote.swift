@@ -17,8 +17,7 @@ struct Promote {
         guard state.epoch != nil else {
             throw PostgresError.refused(
                 doing,
-                "this member must not run a primary yet: its guard process, which stops a primary that "
-                    + "loses contact with the cluster, is not armed")
+                "this member must not run a primary yet, because its guard has no lease")
         }
         // A promotion can stall for one of Postgres' pauses between its attempts to get WAL.
         if try context.gate.retryQuickly() { try Postmaster.find(context.instance)?.signal(SIGHUP) }
@@ -66,8 +65,8 @@ struct Promote {
         guard try Files.readText(context.settings.file).contains(ManagedSettings.placeholderName) else {
             throw PostgresError.refused(
                 doing,
-                "promotion is not safe: synchronous_standby_names does not have the placeholder value that "
-                    + "makes the first commits after a promotion wait"
+                "promotion is not safe, because the first commits might not wait for a standby: "
+                    + "synchronous_standby_names does not have the agent's placeholder value"
             )
         }
         let postmaster = try RunningStandby(context: context).standbyPostmaster(doing)
@@ -95,8 +94,9 @@ struct Promote {
         guard syncStandbys == ManagedSettings.placeholderSyncStandbys else {
             throw PostgresError.refused(
                 doing,
-                "promotion is not safe: synchronous_standby_names is '\(syncStandbys ?? "")', not the "
-                    + "placeholder value that makes the first commits after a promotion wait"
+                "promotion is not safe, because the first commits might not wait for a standby: "
+                    + "synchronous_standby_names is '\(syncStandbys ?? "")', not the agent's placeholder "
+                    + "value"
             )
         }
     }

@@ -17,8 +17,7 @@ struct StartPrimary {
         guard state.epoch != nil else {
             throw PostgresError.refused(
                 "starting the primary",
-                "this member must not run a primary yet: its guard process, which stops a primary that "
-                    + "loses contact with the cluster, is not armed")
+                "this member must not run a primary yet, because its guard has no lease")
         }
         try context.requireNoOtherPostmaster("starting the primary")
         try DataDirectory.checkForStart(instance)

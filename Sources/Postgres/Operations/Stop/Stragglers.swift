@@ -120,8 +120,8 @@ struct Stragglers {
         hurried[sender.pid] = now
         send(SIGTERM, to: sender)
         return
-            "the replication client of \(role) did not confirm the WAL sent to it: its walsender was "
-            + "terminated, so that Postgres can stop"
+            "a replication client did not confirm the WAL sent to it, so its walsender was terminated to "
+            + "let Postgres stop: \(role)"
     }
 
     private func isDeaf(_ sender: ProcessTable.Entry) -> Bool {

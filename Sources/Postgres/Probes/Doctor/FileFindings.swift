@@ -129,9 +129,9 @@ private struct FileInspection {
             (
                 "a rewind or a clone would fail: \(path) is in a directory of Postgres, but is not a "
                     + "regular file that \(OwnUser.name) can read and write",
-                "move the file away only if you are sure that PostgreSQL does not need it. If it is a "
-                    + "symbolic link, stop the member and replace the link with the file that it points to. "
-                    + "Otherwise: chown \(OwnUser.name) \(path); chmod u+rw \(path)"
+                "do not move the file away unless you are sure that PostgreSQL does not need it. If it is a "
+                    + "symbolic link, stop the member, then replace the link with its target file. If it is "
+                    + "not a link: chown \(OwnUser.name) \(path); chmod u+rw \(path)"
             )
         }
     }

@@ -5,8 +5,8 @@ internal import Supervision
 extension HealthQuestion {
     /// A refresh makes PostgreSQL forget that something has changed, so it comes last.
     private static let refreshAdvice =
-        "'when all members have the same operating system and the alarm reindex-needed has cleared, run "
-        + "on the primary'"
+        "'first wait until all members have the same operating system and the alarm reindex-needed has "
+        + "cleared. Then run on the primary'"
 
     static let databaseCollations = HealthQuestion(
         subject: "collation", severity: .warning, needs: .databaseCollationVersions,

@@ -60,8 +60,8 @@ struct ChecksumCheck {
                 PreviousData(instance: instance).isKept
                 ? "; \(instance.previousDirectory) keeps the data from before the last clone" : ""
             let remedy =
-                "check the disk of \(plan.own.member), make sure that an undamaged member is the "
-                + "primary, then run `matriarch reinit \(plan.own.member)`"
+                "first check the disk of \(plan.own.member), and make sure that an undamaged member is the "
+                + "primary. Then run `matriarch reinit \(plan.own.member)`"
             report.faults.append(ReadinessFault(.checksums, reason, remedy: remedy + kept))
         } else if databases != nil {
             let clone = record.isCloneUnchecked ? "; the pages of the last clone are being checked" : ""

@@ -179,7 +179,7 @@ struct ClientCheck {
             ReadinessFault(
                 .rules, failure,
                 remedy:
-                    "change that rule (`matriarch access set`), or provide what the rule needs on "
+                    "change that rule (`matriarch access set`), or fix the reported error on "
                     + "\(plan.own.member)",
                 barsClients: true,
                 restartRepairs: wouldLoad == true))

@@ -47,7 +47,7 @@ struct CollationCheck {
             CollationMemory(instance: instance), AffectedRelations(lastVisits.mapValues(\.affected))
         )
         let listing =
-            keep(affected, at: instance).map { "\($0) on that member has the complete list; " } ?? ""
+            keep(affected, at: instance).map { "\($0) on that member lists all affected indexes; " } ?? ""
         let fault = isPrimary ? nil : fault(affected, listing: listing)
         if isPrimary, let affected {
             let cause =
@@ -191,9 +191,9 @@ struct CollationCheck {
             "the collation \(use.locale) \(difference), so queries on indexes or partitions may give wrong "
                 + "results here" + (affected.map { "; \($0.summary)" } ?? ""),
             remedy: listing
-                + "install the same operating system, locales and PostgreSQL packages on that member as "
-                + "on the primary, or continue a planned upgrade as described in the manual under "
-                + "\"Operating systems\""
+                + "install the same operating system, locales and PostgreSQL packages on that member as on "
+                + "the primary. If this is a planned upgrade, continue it instead: see \"Operating "
+                + "systems\" in the manual"
         )
     }
 }

@@ -93,8 +93,8 @@ struct DutyCheck {
             return report.unproven.append(
                 (
                     .archive,
-                    "your own archive_command or archive_library is installed, but was not tested, because "
-                        + "this check does not run it"
+                    "your own archive_command or archive_library is installed; this check does not test "
+                        + "whether it works"
                 ))
         }
         report.faults.append(

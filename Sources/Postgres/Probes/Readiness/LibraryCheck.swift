@@ -91,7 +91,7 @@ struct LibraryCheck {
                 return [
                     ReadinessFault(
                         .libraries,
-                        "new sessions fail to load a library in \(name), which is set by \(setting.origin): "
+                        "new sessions fail to load a library listed in \(name) (set by \(setting.origin)): "
                             + "\(error)",
                         remedy: Self.remedy + ", or reset the setting",
                         barsClients: setting.isGeneral && Self.refusesSessions(instance))

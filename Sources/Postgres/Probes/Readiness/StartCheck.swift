@@ -97,7 +97,7 @@ struct StartCheck {
             return ReadinessFault(
                 .start, "the agent could not test whether Postgres would start: \(error)",
                 remedy:
-                    "check that \(member) has free space in runtime_directory and free memory, and can "
+                    "check that \(member) has free memory, has free space in runtime_directory, and can "
                     + "start more processes"
             )
         }
