@@ -60,7 +60,7 @@ extension Node {
         let others = possibleVoters.filter { $0 != me }
         if let silent = others.first(where: { !claimants.map(\.id).contains($0) }) {
             return .init(
-                reason: "all voters must confirm the new addresses, and \(silent) has not",
+                reason: "\(silent) has not confirmed the new addresses, and every voter must confirm them",
                 remedy: "start \(silent) with the new addresses in its peers setting; if it is gone for "
                     + "good, run `matriarch quorum force`")
         }
@@ -70,7 +70,8 @@ extension Node {
             else {
                 return .init(
                     reason: "two different machines may be using the identity of member \(voter)",
-                    remedy: "if this persists, one of the two machines is a copy: shut down the copy")
+                    remedy: "if this persists, one machine is a clone of the other (such as a cloned "
+                        + "virtual machine): shut down the clone")
             }
         }
         // A member that has stayed could still make a majority with the originals of copies.
@@ -79,8 +80,8 @@ extension Node {
         return .init(
             reason: "a voter has moved to \(unnamed.address), but the peers setting on \(me) does not list "
                 + "that address",
-            remedy: "unless the machine at that address is a copy, add the address to peers on \(me) and "
-                + "restart matriarchd on \(me)")
+            remedy: "first make sure that the machine at that address is the voter itself, not a clone of "
+                + "its machine. Then add the address to peers on \(me), and restart matriarchd on \(me)")
     }
 
     /// For `explain`; nil unless a voter has moved and this member has no leader.

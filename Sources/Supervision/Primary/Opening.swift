@@ -99,7 +99,7 @@ extension Node {
         }
         let standbys = syncSet.members.filter { $0 != me }.map(\.name).joined(separator: ", ")
         return
-            "\(syncSet.acknowledgements) of the standbys \(standbys) must first confirm that they have all "
+            "waiting for \(syncSet.acknowledgements) of the standbys (\(standbys)) to confirm receipt of all "
             + "of the primary's WAL"
     }
 

@@ -53,13 +53,12 @@ extension Rule {
         },
         action: { node in
             let names = node.unwarnedProxies.map(\.name).joined(separator: ", ")
-            return .wait("the proxy on \(names) may still route clients to \(node.me)")
+            return .wait("waiting for the proxy on \(names) to stop routing clients to \(node.me)")
         })
 
     static let startPrimary = Rule(
         name: "start-primary",
-        why: "This member is the primary and its watchdog (matriarch-guard) is active, so Postgres is "
-            + "started.",
+        why: "This member is the primary and matriarch-guard is active, so the agent starts Postgres.",
         applies: { node in
             node.holdsPrimacy && node.postgres.state == .stopped && node.armedEpoch == node.raft.term
                 && !node.switchover.isRunning && node.postgres.report?.unusable == nil
@@ -86,8 +85,8 @@ extension Rule {
     static let abandonOrphans = Rule(
         name: "abandon-orphans",
         why:
-            "Backends can outlive a killed postmaster by seconds. They are killed, so that the failover "
-            + "need not wait.",
+            "The postmaster has died. The agent kills the remaining backends, so that the failover need "
+            + "not wait for them.",
         applies: { node in
             node.isAlive && node.fence.report?.wasKilled == true && node.holdsPrimacy
                 && node.jobs.foreground == nil && !node.switchover.isRunning && node.canBeSucceeded
@@ -146,8 +145,8 @@ extension Rule {
     static let primary = Rule(
         name: "primary", why: "This member is the elected leader and runs Postgres as the primary.",
         remedy:
-            "connect to that member's postgres_port with psql and fix the error that Postgres reports, or "
-            + "bring back the standbys that the member waits for. The agent retries by itself",
+            "if Postgres reports an error, connect with psql to the leader's postgres_port and fix the "
+            + "error. If the leader is waiting for standbys, bring them back. The agent retries by itself",
         applies: { $0.holdsPrimacy }, action: { _ in .wait(nil) })
 }
 

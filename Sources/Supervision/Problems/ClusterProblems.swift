@@ -37,9 +37,10 @@ extension StatusReport {
             Problem.alarm(
                 .diskReadOnly, "applications' writes are refused (disk_read_only_at): \($0)",
                 remedy:
-                    "enlarge the disks. If WAL fills them, repair WAL archiving or the consumer of the "
-                    + "replication slot that retains the WAL. You can also drop unneeded tables in "
-                    + "a `matriarch connect` session. DELETE frees no space")
+                    "enlarge the disks, or free space. New sessions of the role postgres (`matriarch "
+                    + "connect`) can still write, so you can drop unneeded tables; DELETE frees no space. "
+                    + "If WAL fills the disks, repair WAL archiving or the consumer of the lagging "
+                    + "replication slot")
         }
         return [isInService ? nil : outage, full].compactMap { $0 }
     }
@@ -48,8 +49,9 @@ extension StatusReport {
         if members.isEmpty {
             return .alarm(
                 .noWrites,
-                "this node has no cluster yet, so clients can't write" + (reason.map { ": \($0)" } ?? ""),
-                remedy: "start the other nodes, and fix the connections that `matriarch doctor` reports",
+                "this node is not in a cluster yet, so clients can't write"
+                    + (reason.map { ": \($0)" } ?? ""),
+                remedy: "start the other nodes, and fix any connection errors that `matriarch doctor` shows",
                 after: nil)
         }
         let why = blockages?.first.map { ": \($0.reason)" } ?? ""
@@ -80,7 +82,7 @@ extension StatusReport {
         let archiving = archive?.failure.map {
             Problem.alarm(
                 .archiveFails, "WAL is not archived: \($0)",
-                remedy: "repair the archive before pg_wal fills the primary's disk")
+                remedy: "repair WAL archiving before pg_wal fills the primary's disk")
         }
         return [archiving].compactMap { $0 } + repositories.flatMap(Self.problems)
     }

@@ -32,12 +32,12 @@ extension Node {
         return .alarm(
             .memberDiffers, of: me.name,
             difference.text(on: me.name, and: "the primary \(primary)")
-                + ". While they differ, a full clone is needed instead of pg_rewind, and a major "
+                + ". While the values differ, pg_rewind can't be used (a full clone is needed), and a major "
                 + "upgrade is refused",
             remedy:
-                "decide which value you want. If the primary has the other value, switch over to a member "
-                + "with the right one. Then run `matriarch reinit` for each member that still "
-                + "differs, one at a time",
+                "first choose the value to keep. If the primary does not have that value, switch over to a "
+                + "member that does. Then run `matriarch reinit` for each member that still differs, one "
+                + "at a time",
             after: Node.differenceDelay)
     }
 

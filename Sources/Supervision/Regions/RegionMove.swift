@@ -21,8 +21,8 @@ extension Node {
         }
         if let slots = slots.own?.logical.map(\.name), !slots.isEmpty {
             return .refused(
-                "the logical slots \(slots.joined(separator: ", ")) are preserved only within "
-                    + "the primary region, and would be lost: stop their consumers and drop them first")
+                "the logical slots \(slots.joined(separator: ", ")) would be lost in a move to another "
+                    + "region. First stop their consumers and drop the slots. Then repeat the command")
         }
         if let why = tooFar(there.map(\.id), region) { return .refused(why) }
         func counts(_ member: Member) -> Bool { member.id == target || !member.tags.contains("nosync") }
@@ -31,8 +31,8 @@ extension Node {
         let least = document.leastAcknowledgements
         guard syncMembers / 2 < least else { return nil }
         let reason =
-            "synchronous_mode is quorum_strict: keeping the present number of synchronous "
-            + "standbys requires \(2 * least) valid members in \(region), and there are \(syncMembers)"
+            "synchronous_mode is quorum_strict, so \(region) needs \(2 * least) members with valid data to "
+            + "keep the current number of synchronous standbys. It has only \(syncMembers)"
             + (syncMembers < able.count ? " that are not tagged nosync" : "")
         let coming = there.count { counts($0) && isAboutToBeAble($0.id, in: region) }
         return (syncMembers + coming) / 2 < least ? .refused(reason) : .tryAgain(reason)

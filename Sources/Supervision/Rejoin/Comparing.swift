@@ -112,11 +112,11 @@ extension Node {
         let upstream = comparisonPlan?.upstream.member.name ?? "its upstream"
         guard found.shared != nil || found.isDifferent else {
             return
-                "its WAL ends at \(found.own), and \(upstream) no longer has the WAL to compare it with, so "
-                + "it is cloned again"
+                "its WAL (ending at \(found.own)) can't be verified, because \(upstream) has removed that "
+                + "part of the WAL, so it is cloned again"
         }
-        return "its WAL ends at \(found.own), and differs from the WAL that \(upstream) has under the same "
-            + "timeline number, so it is cloned again"
+        return "its WAL (ending at \(found.own)) differs from the WAL of \(upstream) although the timeline "
+            + "number is the same, so it is cloned again"
     }
 
     /// Why this leader of a standby cluster does not stream from a source that looks right by its numbers.
@@ -126,7 +126,7 @@ extension Node {
             found.theirs.timeline == leadership?.source.last?.view.server?.position.timeline
         else { return nil }
         return
-            "its WAL differs from this cluster's, which ends at \(found.own), although the "
+            "its WAL differs from this cluster's WAL (ending at \(found.own)), although the "
             + "timeline number is the same. `matriarch reinit \(me)` discards this cluster's data "
             + "and clones the source cluster again"
     }

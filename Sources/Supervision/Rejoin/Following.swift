@@ -49,9 +49,8 @@ extension Rule {
                         + "last heartbeat reported")
             }
             return .wait(
-                "this member has more WAL on the current timeline than the primary last "
-                    + "reported: if this persists, check whether the primary was restored to an older "
-                    + "state"
+                "this member has more WAL on the current timeline than the primary last reported. "
+                    + "If this persists, check whether the primary was restored to an older state"
             )
         })
 

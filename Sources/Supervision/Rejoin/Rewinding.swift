@@ -60,7 +60,7 @@ extension Rule {
             let otherwise =
                 node.mayRewind
                 ? "the point where it diverged is not known"
-                : "it is not rewound, because a standby cluster uses pg_rewind only after a demotion"
+                : "pg_rewind can't be used (in a standby cluster, it is used only after a demotion)"
             return .giveUp(
                 node.cloningRecord,
                 "its WAL, which ends at \(node.walEnd?.description ?? ""), has diverged from the "

@@ -15,7 +15,7 @@ extension Node {
         told.members = document.members.map { candidate($0, document) }
         for index in told.members.indices where view.refusesWrites {
             told.members[index].canLead = false
-            told.members[index].reasons = ["no member is promoted before you run `matriarch cluster promote`"]
+            told.members[index].reasons = ["no member is promoted until you run `matriarch cluster promote`"]
         }
         if openPrimary != nil { (told.losses, told.zoneLosses) = (losses(document), zoneLosses(document)) }
         return told

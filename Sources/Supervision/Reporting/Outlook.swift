@@ -52,7 +52,7 @@ extension Node {
     /// The remaining members that would be promoted, each as if the ones before it were barred.
     private func successors(_ isLeft: (MemberID) -> Bool) -> (members: [MemberID], obstacle: String?) {
         if isPaused {
-            return ([], "the cluster is paused: no member is promoted before you run `matriarch resume`")
+            return ([], "the cluster is paused: no member is promoted until you run `matriarch resume`")
         }
         var next = imagined(isLeft)
         var successors: [MemberID] = []

@@ -94,7 +94,7 @@ extension Node {
         let drain = peers.beacon?.beacon.drainMilliseconds
         if let newest = peers.beacon, let drain { until = newest.at + .milliseconds(drain) }
         guard now < until else {
-            return .hold(reason: "there has been no contact with the primary for two lease periods")
+            return .hold(reason: "there has been no contact with the primary for twice the lease_duration")
         }
         return .stay(
             epoch: epoch, host: target.address, port: target.postgresPort, until: until,

@@ -38,8 +38,8 @@ extension Node {
         guard let leader = raft.leader, !isForsaken, duplicates.original == nil, isMember(identity) else {
             let hint =
                 "the cluster has no leader now: "
-                + (forsakenReason ?? "a failover starts automatically as soon as a majority can be reached; "
-                    + "see `matriarch status`")
+                + (forsakenReason ?? "a failover starts automatically as soon as a majority of the voters "
+                    + "can be reached; see `matriarch status`")
             return answer(request, .tryAgain(hint))
         }
         guard let id = requests.forward(request, until: now + .seconds(5)) else {

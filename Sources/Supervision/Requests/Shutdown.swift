@@ -3,8 +3,7 @@ import Consensus
 extension Rule {
     static let stoppedWithoutGuard = Rule(
         name: "stopped-without-guard",
-        why: "Postgres is down, so the agent may exit even though its watchdog (matriarch-guard) does not "
-            + "answer.",
+        why: "Postgres is down, so the agent may exit even though matriarch-guard does not answer.",
         applies: { $0.isStopping && $0.isGuardGone && $0.isPostgresGone }, action: { $0.farewell })
 
     static let stopAfterHandover = Rule(

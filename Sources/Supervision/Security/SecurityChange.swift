@@ -53,7 +53,7 @@ extension Node {
                 isReachable($0) || document.member($0)?.isProxy != true
             }
             guard !behind.isEmpty else { return nil }
-            return .tryAgain("the keys from the previous rotation have not yet reached " + laggards(behind))
+            return .tryAgain("the previous key rotation has not yet reached " + laggards(behind))
         case .replicationPassword
         where document.security?.formerReplicationPasswords.count == Node.formerPasswordLimit:
             let names = laggards(membersWithoutPassword(document))

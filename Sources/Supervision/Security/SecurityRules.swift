@@ -41,8 +41,8 @@ extension Rule {
             security.secret?.former = nil
         }
         return behind.isEmpty
-            ? "all members have the new keys, and the old keys are no longer valid"
-            : "the old keys remain valid only for the members that do not have the new keys yet: "
+            ? "the key rotation is complete: the agents' old keys are no longer valid"
+            : "key rotation: the agents' old keys remain valid only for members that lack the new ones: "
                 + "\(behind.map(\.name).joined(separator: ", "))"
     }
 

@@ -117,7 +117,7 @@ extension Node {
         guard let first = absent.first else { return nil }
         let names = absent.map(\.name).joined(separator: ", ")
         return
-            "all members must receive this change, but \(names) can't be reached: bring the "
+            "all members must receive this change, but \(names) can't be reached. Bring the "
             + "missing members back, or remove those that are gone for good (`matriarch member "
             + "remove \(first)`)"
     }
@@ -146,8 +146,8 @@ extension Node {
         guard wanted.roundTripBudget <= way else { return nil }
         let left = max(0, wanted.roundTripBudget.milliseconds)
         return
-            "a lease of \(milliseconds) ms is too short for this network: the round trip to a "
-            + "voter takes \(way.milliseconds) ms, but this lease allows only \(left) ms. Choose a "
+            "a lease of \(milliseconds) ms is too short for this network. The round trip to a voter takes "
+            + "\(way.milliseconds) ms, but this lease needs a round trip below \(left) ms. Choose a "
             + "longer lease_duration"
     }
 

@@ -174,7 +174,8 @@ extension Node {
     func objection(toDemotingFor server: SourceView.Server) -> String? {
         guard let system = document?.systemIdentifier else { return nil }
         guard server.systemIdentifier == system else {
-            return "its system identifier is \(server.systemIdentifier), and this cluster's is \(system)"
+            return "it holds an unrelated database: its system identifier is \(server.systemIdentifier), "
+                + "and this cluster's is \(system)"
         }
         guard leadership?.source.last?.isOwnPrimary == true else { return nil }
         return

@@ -132,7 +132,7 @@ extension Node {
         let fate =
             "those writes are discarded when this cluster follows that site. Each member saves "
             + "at most \(Divergence.keptBytes.byteSize) of that WAL in <data_directory>.diverged"
-        let source = server.isPrimary ? "the other site already accepts writes, and" : "the other site"
+        let source = server.isPrimary ? "the other site, which already accepts writes," : "the other site"
         if let comparison, let fork = comparison.shared, fork.lsn < comparison.own.lsn {
             let amount = (isEndKnown ? "" : "at least ") + fork.lsn.behind(comparison.own.lsn).byteSize
             return "\(source) lacks \(amount) of WAL that this cluster wrote after position \(fork): "
@@ -145,8 +145,8 @@ extension Node {
             isEndKnown || isOpen
             ? "the WAL needed to compare the two sites has been removed"
             : "the end of this cluster's WAL is not known"
-        return "\(source) may lack writes that were made on this cluster: if so, \(fate). "
-            + "Matriarch can't check this, because \(doubt)"
+        return "\(source) may lack writes that were made on this cluster. Matriarch can't check this, "
+            + "because \(doubt). If writes are missing, \(fate)"
     }
 
     private func plan(
@@ -196,7 +196,9 @@ extension Node {
             let line = AnswerLine.plain("this cluster is already demoted\(change)")
             return CommandAnswer(verdict: .accepted, content: (isOtherSite ? [.warning(risk)] : []) + [line])
         }
-        guard raft.canPropose else { return .tryAgain("a change of the cluster is being committed") }
+        guard raft.canPropose else {
+            return .tryAgain("a change of the cluster's configuration is being committed")
+        }
         guard login == known else {
             var next = document
             if next.source == nil { next.demotion = login } else { next.source?.login = login }
@@ -221,8 +223,8 @@ extension Node {
         guard told?.role == MemberRole.none, let end = told?.position else {
             let warning =
                 "\(primary) did not shut down cleanly, so the other site may lack the last commits "
-                + "and refuse to be promoted. Run `matriarch cluster promote --force` on this "
-                + "cluster, then demote this cluster again"
+                + "and refuse to be promoted. First undo the demotion: run `matriarch cluster promote "
+                + "--force` on this cluster. Then demote this cluster again"
             return CommandAnswer(verdict: .accepted, content: [.warning(warning)])
         }
         let line =
@@ -238,7 +240,7 @@ extension Node {
         let risk = "both sites will accept writes if the other site is promoted too, now or later"
         guard force else {
             return .refused(
-                "this cluster is demoted. If you promote it, \(risk). "
+                "this cluster is demoted, and promoting it risks split brain: \(risk). "
                     + "Promote the other site instead, or accept the risk with --force")
         }
         guard raft.canPropose else {
