@@ -68,13 +68,13 @@ extension Metric {
     static let source = [
         Metric(
             "matriarch_source_following", .gauge,
-            "1 while this standby cluster streams WAL from the cluster that it replicates."
+            "1 while this standby cluster streams WAL from its source."
         ) {
             $0.report.status.source == nil ? nil : $0.report.status.followsSource ? 1 : 0
         },
         Metric(
             "matriarch_source_lag_bytes", .gauge,
-            "Replication lag of this standby cluster: bytes of the upstream cluster's WAL that this "
+            "Replication lag of this standby cluster: bytes of the source's WAL that this "
                 + "cluster's leader has not replayed yet."
         ) {
             $0.report.status.source?.lagBytes.map(Double.init)

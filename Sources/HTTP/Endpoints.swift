@@ -56,7 +56,8 @@ enum Endpoints {
             .json(200, encode(PatroniDocuments.history(report)))
         },
         HTTPEndpoint("/config", summary: "the cluster-wide settings, in Patroni's format") { report, _ in
-            report.config().map { .json(200, encode($0)) } ?? .text(503, "this node has no cluster yet\n")
+            report.config().map { .json(200, encode($0)) }
+                ?? .text(503, "this node has not created or joined a cluster yet\n")
         },
         HTTPEndpoint(
             "/flycheck/pg", summary: "health checks of Postgres, one per line", answer: FlyChecks.postgres),

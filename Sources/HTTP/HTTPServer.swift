@@ -191,7 +191,11 @@ public final class HTTPServer {
             let held = HeldRequest()
             guard waiting.hold(request, held) else {
                 return reply(
-                    request, .text(503, "\(waitingLimit) LSN requests are waiting already: try again\n"))
+                    request,
+                    .text(
+                        503,
+                        "\(waitingLimit) LSN requests are already waiting, which is the limit: try "
+                            + "again\n"))
             }
             log(question) { waiting.answer(held, LogPlace.response($0)) }
         } catch {

@@ -67,8 +67,8 @@ struct Page {
         guard isValid else {
             return Verdict(
                 tone: "bad", title: "The agent of \(status.node) hangs",
-                text: "The agent is not responding, so this page is out of date. Open this page on "
-                    + "another member, and restart matriarchd on \(status.node).")
+                text: "The agent is not responding, so this page is out of date. For the current state, "
+                    + "open this page on another member. Then restart matriarchd on \(status.node).")
         }
         if let target = status.switchoverTo {
             return Verdict(

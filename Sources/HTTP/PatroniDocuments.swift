@@ -49,8 +49,8 @@ enum PatroniDocuments {
         if !report.isValid(at: now) { return HTTPReport.silence }
         if report.role == .primary, !report.isWritable(at: now) {
             return report.reason
-                ?? "the primary does not accept writes: its lease (permission to write, renewed by "
-                + "a majority of voters) has expired, or writes are not enabled yet"
+                ?? "the primary does not accept writes: either its lease has expired, or the agent "
+                + "has not enabled writes yet"
         }
         return report.reason
     }

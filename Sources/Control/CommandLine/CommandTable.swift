@@ -119,11 +119,10 @@ public enum CommandTable {
                 synchronous standbys. One line for each member follows. With NODE, shows only that member, in
                 full detail.
 
-                With --check, the cluster counts as healthy when every member is reachable, is in the state
-                `started`, is working in its role, and passes its readiness checks. The members run those
-                checks again for this command; `matriarch checks` lists them. --check ignores replication lag,
-                `matriarch pause`, the number of voters, the health check of the machine (vm) and unreachable
-                proxy members.
+                With --check, the cluster is healthy if every member is reachable, is in the state `started`,
+                and works in its role. Every member must also pass its readiness checks, which this command
+                runs again; `matriarch checks` lists them. --check ignores replication lag, `matriarch pause`,
+                the number of voters, the health check of the machine (vm) and unreachable proxy members.
                 """,
             operand: CommandOperand(.node, required: false),
             flags: [
@@ -194,8 +193,8 @@ public enum CommandTable {
 
                 Never use this command during a network partition, when the other members may still be
                 running. That causes a split brain, with two primaries. The old primary may keep accepting
-                writes until it learns of the new one. Those writes are set aside, and are missing from the
-                cluster's data.
+                writes until it learns of the new one. Those writes are saved separately, and are missing from
+                the new primary.
                 """,
             flags: [
                 CommandFlag(.region, "REGION", help: "the new primary region (default: the current one)"),
@@ -212,8 +211,8 @@ public enum CommandTable {
                 standbys to REGION, then the voters, and finally the primary, with one switchover. The members
                 of the former primary region continue as standbys.
 
-                If a process fails during the move, the cluster finishes or aborts the move by itself. Run the
-                same command again to continue watching its progress. You can cancel the move with
+                If a process fails during the move, the cluster finishes or aborts the move by itself. To
+                watch the move again, repeat the command. You can cancel the move with
                 `matriarch failover --abort` as long as the old primary still accepts writes.
                 """,
             operand: CommandOperand(.region), flags: [target, dryRun, noWait], place: .leader),
@@ -290,7 +289,7 @@ public enum CommandTable {
                 Puts the cluster into maintenance mode. Matriarch then performs no automatic failover or
                 switchover, and adds no new voters. Standbys continue to stream.
 
-                Protection against split brain (fencing) stays active during a pause: a primary that loses
+                Protection against split brain (fencing) stays active during a pause. A primary that loses
                 contact with a majority of the voters is stopped, and starts again when the majority is back.
                 """,
             flags: [
@@ -355,13 +354,13 @@ public enum CommandTable {
             summary: "Check for current problems, and for problems that would affect a failover.",
             details: """
                 On all members, checks the settings, the ports (in both directions), clocks, cluster secret,
-                disks, kernel settings and limits, Postgres, replication slots, replication lag and versions.
-                It prints a remedy for each finding. If no agent runs on this machine, it checks only this
-                machine.
+                disks, and kernel settings and limits. It also checks Postgres, replication slots, replication
+                lag and versions. It prints a remedy for each finding. If no agent runs on this machine, it
+                checks only this machine.
 
                 The command exits with 1 if it finds a warning or an alarm. Two warnings do not affect the
-                exit code, because you may have intended them: a superuser can log in with a password from any
-                address, and replication does not use TLS.
+                exit code, because you may have chosen that setup. One says that a superuser can log in with a
+                password from any address. The other says that replication does not use TLS.
                 """,
             isReadOnly: true, place: .agent, exits: [.done, .refused]),
         CommandEntry(

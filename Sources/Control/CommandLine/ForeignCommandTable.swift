@@ -5,7 +5,7 @@ enum ForeignCommandTable {
 
     static let settingsAdvice = """
         use matriarch config set KEY=VALUE to change Postgres settings, lease_duration (Patroni's ttl), \
-        synchronous_mode (off, quorum, quorum_strict) or maximum_lag_on_failover; to change pg_hba rules, \
+        synchronous_mode (off, quorum, quorum_strict) or maximum_lag_on_failover. To change pg_hba rules, \
         use matriarch access set FILE
         """
 
@@ -21,8 +21,8 @@ enum ForeignCommandTable {
 
     /// The other tool's file or address may lead to another cluster than this machine's.
     private static let local = ForeignCommand.Flag.Effect.refused(
-        "omit this flag: matriarch always connects to the agent on this machine; if its matriarch.conf is "
-            + "not in the default place, use --config FILE")
+        "omit this flag: matriarch always connects to the agent on this machine. If "
+            + "matriarch.conf is not in the default place, use --config FILE")
 
     private static let logs = ForeignCommand(
         "logs",
@@ -122,12 +122,13 @@ enum ForeignCommandTable {
                 + "made with matriarch config set need no reload"),
         ForeignCommand(
             "remove",
-            advice: "use: matriarch member remove NODE for one member, or matriarch release to convert the "
-                + "cluster to plain Postgres; Matriarch has no DCS to clean up"),
+            advice: "use: matriarch member remove NODE for one member, or matriarch release to convert "
+                + "the cluster to plain Postgres. Matriarch has no DCS to clean up"),
         ForeignCommand(
             "promote-cluster", "demote-cluster",
-            advice: "for a standby cluster, use `matriarch cluster promote` or `matriarch cluster demote`; "
-                + "within one cluster that spans regions, use: matriarch region move REGION"),
+            advice: "for a standby cluster, use `matriarch cluster promote` or `matriarch cluster "
+                + "demote`. To move the primary to another region of the same cluster, use: matriarch "
+                + "region move REGION"),
     ]
 
     // MARK: repmgr
@@ -184,24 +185,24 @@ enum ForeignCommandTable {
         ForeignCommand("service unpause", "daemon unpause", runs: "resume"),
         ForeignCommand(
             "standby promote",
-            advice: "a lost primary is replaced automatically, and matriarch explain shows what the failover "
-                + "is waiting for; to choose the new primary yourself, use: matriarch failover --to NODE"),
+            advice: "failover is automatic. If no standby is promoted, matriarch explain shows why. To "
+                + "choose the new primary yourself, use: matriarch failover --to NODE"),
         ForeignCommand(
             "standby follow", "node rejoin",
             advice: "no command is needed: a member follows the primary automatically, after pg_rewind if "
                 + "necessary; see matriarch status"),
         ForeignCommand(
             "standby clone",
-            advice: "a new node is cloned automatically when matriarchd starts, if peers is set in "
-                + "matriarch.conf; to clone an existing member again, use: matriarch reinit NODE"),
+            advice: "a new node is cloned automatically when matriarchd starts, if its matriarch.conf has "
+                + "the setting peers. To clone an existing member again, use: matriarch reinit NODE"),
         ForeignCommand(
             "primary register", "standby register",
             advice: "no command is needed: a node joins when matriarchd starts; to keep existing data, use: "
                 + "matriarch adopt DIR"),
         ForeignCommand(
             "witness register",
-            advice: "no command is needed: start matriarchd with node_kind = 'witness', then check "
-                + "matriarch member list"),
+            advice: "a witness registers itself. First start matriarchd with node_kind = 'witness'. Then "
+                + "check with: matriarch member list"),
         ForeignCommand(
             "primary unregister", "standby unregister", "witness unregister",
             advice: "use: matriarch member remove NODE"),

@@ -98,8 +98,8 @@ struct ForeignCommandTranslation {
             arguments += flags.filter { !arguments.contains($0) }
         case .force:
             assumptions.notes.append(
-                "\(spelling) is ignored, because there is no prompt to skip. To accept losing commits, use "
-                    + "`matriarch failover --to NODE --force`")
+                "\(spelling) is ignored, because there is no prompt to skip. To promote a standby "
+                    + "even if commits are lost, use `matriarch failover --to NODE --force`")
         case .watch: arguments.append("--watch")
         case .scheduled: if let value, value != "now" { arguments.append("--at=\(value)") }
         case .primary: assumptions.primary = value
@@ -126,8 +126,8 @@ struct ForeignCommandTranslation {
         }
         guard set.isEmpty != reset.isEmpty else {
             let mixed =
-                "setting and removing values takes two commands: use matriarch config set KEY=VALUE, "
-                + "and then matriarch config reset KEY"
+                "one command cannot both set and remove values: use matriarch config set "
+                + "KEY=VALUE, and then matriarch config reset KEY"
             throw UsageError(
                 description: "\(name): \(set.isEmpty ? ForeignCommandTable.settingsAdvice : mixed)")
         }

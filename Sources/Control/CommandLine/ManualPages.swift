@@ -100,8 +100,7 @@ enum ManualPages {
                 ("/var/lib/matriarch", "data directory of Postgres, and the agent's state"),
                 (
                     "/run/matriarch",
-                    "sockets, and the state of the primary's lease (its time-limited permission to "
-                        + "accept writes); valid only until the next boot"
+                    "sockets, and the state of the primary's lease; valid only until the next boot"
                 ),
             ]) + seeAlso("matriarch(1)", "matriarch.conf(5)")
     }

@@ -37,10 +37,11 @@ public struct AgentUser {
             guard let reason = obstacle(toReading: path) else { return nil }
             let name = getpwuid(uid).map { String(cString: $0.pointee.pw_name) } ?? "\(uid)"
             return Finding(
-                .alarm, "files", "the agent would not start: \(name) can't read \(what) '\(path)': \(reason)",
-                remedy: "if other services use the file, make a copy that \(name) owns. Otherwise run: "
-                    + "chown \(name) \(path.shellQuoted), and give that user access to the file's "
-                    + "parent directories")
+                .alarm, "files",
+                "the agent would not start: user \(name) can't read \(what) '\(path)': \(reason)",
+                remedy: "if other services use the file, give Matriarch a copy that user \(name) owns. "
+                    + "Otherwise run `chown \(name) \(path.shellQuoted)`, and give that user access to "
+                    + "the file's parent directories")
         }
     }
 

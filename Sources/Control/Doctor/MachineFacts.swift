@@ -88,7 +88,7 @@ extension MachineFacts {
         guard disk.freeBytes < scarceBytes else { return nil }
         return Finding(
             disk.freeBytes < scarceBytes / 8 ? .alarm : .warning, "disk",
-            "the disk of \(disk.setting) (\(disk.path)) has only \(disk.freeBytes.byteSize) free",
+            "the disk that holds \(disk.setting) (\(disk.path)) has only \(disk.freeBytes.byteSize) free",
             remedy: Finding.fullDiskRemedy)
     }
 
@@ -107,7 +107,7 @@ extension MachineFacts {
                     .warning, "clock",
                     "the kernel uses the clock source \(clockSource), which is slow to read and can "
                         + "slow down Postgres",
-                    remedy: "see `dmesg` for why the kernel stopped using the clock source tsc"))
+                    remedy: "run `dmesg` to see why the kernel stopped using the faster clock source, tsc"))
         }
         return found
     }
@@ -138,10 +138,10 @@ extension MachineFacts {
                     .warning, "memory",
                     "vm.overcommit_memory is 1: the OOM killer may kill Postgres",
                     remedy:
-                        "first raise vm.overcommit_ratio until CommitLimit in /proc/meminfo is well "
-                        + "above Committed_AS; if you skip this step, new processes will fail. Then "
-                        + "run `sysctl -w vm.overcommit_memory=2`, on a standby first. Save both "
-                        + "settings in /etc/sysctl.d"))
+                        "first raise vm.overcommit_ratio until CommitLimit in /proc/meminfo is "
+                        + "well above Committed_AS. Otherwise the next step makes new processes "
+                        + "fail. Then run `sysctl -w vm.overcommit_memory=2`; try it on a standby "
+                        + "before the primary. Finally, save both settings in /etc/sysctl.d"))
         }
         return found
     }

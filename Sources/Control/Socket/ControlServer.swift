@@ -138,7 +138,8 @@ public final class ControlServer {
     private func cutOffIfTooFarBehind(_ id: ControlRequestID, _ client: Client) {
         if client.output.count - client.sent <= Self.backlogLimit { return wait(client) }
         Log.warning(
-            "disconnecting a client of the control socket that does not read its replies",
+            "disconnecting a matriarch command or other local client, because it is not reading "
+                + "the agent's output",
             [("pid", "\(client.credentials.pid)")])
         leave(id)
     }
@@ -156,7 +157,8 @@ public final class ControlServer {
             guard let (fd, _) = try Sockets.accept(listener) else { return }
             try closingOnFailure(fd) { () throws(SystemError) in try admit(fd) }
         } catch {
-            Log.warning("a connection to the control socket failed", [("error", "\(error)")])
+            Log.warning(
+                "a connection from a matriarch command to the agent's socket failed", [("error", "\(error)")])
         }
     }
 
@@ -172,7 +174,8 @@ public final class ControlServer {
         if clients.count > Self.clientLimit {
             return finish(
                 id, .tryAgain,
-                reason: "the agent's control socket has reached its limit of \(Self.clientLimit) clients")
+                reason: "too many matriarch commands are connected to the agent: the limit is "
+                    + "\(Self.clientLimit) clients")
         }
         setTimer(client, Self.requestTime) { [unowned self] in
             finish(
@@ -216,7 +219,10 @@ public final class ControlServer {
         case .frame(let frame):
             client.input = []
             guard let request = ControlFrame.request(frame) else {
-                return finish(id, .usage, reason: "the agent could not parse the request")
+                return finish(
+                    id, .usage,
+                    reason: "the agent could not parse the request; check that matriarch and matriarchd have "
+                        + "the same version")
             }
             ask(id, client, request)
         }

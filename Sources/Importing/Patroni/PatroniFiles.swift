@@ -29,7 +29,8 @@ struct PatroniFiles {
                     + "too, run: matriarch import patroni patroni.yml --dynamic \(path)")
             return
         } else {
-            throw ImportError(path, "is not a Patroni configuration file: it has no scope, name or data_dir")
+            throw ImportError(
+                path, "this is not a Patroni configuration file: it has no scope, name or data_dir")
         }
         guard let given else {
             findDynamic(in: own["data_dir"]?.text)
@@ -37,7 +38,7 @@ struct PatroniFiles {
         }
         dynamic = try load(given)
         guard Self.isDynamic(dynamic) else {
-            throw ImportError(given, "is not the output of patronictl show-config")
+            throw ImportError(given, "this file is not the output of patronictl show-config")
         }
     }
 
@@ -60,9 +61,9 @@ struct PatroniFiles {
         dynamicPrefix = "bootstrap.dcs."
         warnings.append(
             "Patroni's live settings were NOT read (\(reason)). The import used bootstrap.dcs and "
-                + "Patroni's defaults instead. If synchronous_mode was turned on after the bootstrap, this "
-                + "file lacks it. Run the import as root or postgres on the member, or pass the output of "
-                + "patronictl show-config with --dynamic.")
+                + "Patroni's defaults instead. If synchronous_mode was turned on after the bootstrap, "
+                + "the generated file does not have that change. Run the import as root or postgres on "
+                + "the member, or pass the output of patronictl show-config with --dynamic.")
     }
 
     private mutating func load(_ path: String) throws(ImportError) -> [String: YAML] {
@@ -78,8 +79,8 @@ struct PatroniFiles {
         let reader = YAMLReader(try files.text(path), path: path)
         let document = try reader.document()
         guard let entries = document.entries else {
-            let found = document == .null ? "it is empty" : "lines of the form key: value are expected"
-            throw ImportError(path, "is not a Patroni configuration file: \(found)")
+            let found = document == .null ? "it is empty" : "it must consist of `key: value` lines"
+            throw ImportError(path, "this is not a Patroni configuration file: \(found)")
         }
         sources.append(path)
         warnings += reader.repeatedKeys.prefix(20).map {

@@ -117,8 +117,8 @@ struct PatroniImport {
         if checks != nil, Set(listening.map { ["", "0.0.0.0", "::"].contains($0) ? "*" : $0 }).count > 1 {
             result.remark(
                 .attention, "restapi.listen",
-                "The host part was not imported: Matriarch serves HTTP on listen_address, like "
-                    + "everything else.")
+                "The host part was not imported: Matriarch uses listen_address for all its ports, "
+                    + "including HTTP.")
         }
         let port = listen.map { $0.port ?? "5432" } ?? connect?.port ?? "5432"
         if let mapped = connect?.port, mapped != port {
@@ -232,12 +232,12 @@ struct PatroniImport {
                 result.remark(
                     count.integer == 1 ? .needless : .attention,
                     "\(prefix)synchronous_node_count = \(count.integer.map(String.init) ?? "?")",
-                    "Matriarch chooses the number itself: a commit waits for one standby if there "
-                        + "are two, and for two standbys if there are four."
+                    "Matriarch chooses the number itself: with two standbys, a commit waits for "
+                        + "one of them; with four, it waits for two."
                         + (count.integer == 1
                             ? ""
-                            : " That may be fewer standbys than now, which gives WEAKER protection "
-                                + "against data loss."))
+                            : " If commits now wait for more standbys, Matriarch gives WEAKER "
+                                + "protection against data loss."))
             }
         } else {
             if names.first?.trimmed.isEmpty == false || facts.namesSynchronousStandbys == true {
@@ -246,8 +246,8 @@ struct PatroniImport {
                 result.remark(.attention, origin, "NOT imported: the value is not true, false or quorum.")
             } else {
                 let advice =
-                    ": a failover may lose commits. With 'auto', a failover loses no commits once "
-                    + "the cluster has three members"
+                    ": a failover may lose commits. To prevent that, set 'auto' (needs at least "
+                    + "three members)"
                 result.set("synchronous_mode", "off", from: origin + " is off" + advice)
             }
             for (key, value) in [("synchronous_mode_strict", strict), ("synchronous_node_count", count)]
@@ -276,8 +276,9 @@ struct PatroniImport {
                 !result.suggestions.contains(where: { $0.key == "proxy_socket_directory" })
             else { continue }
             let comment =
-                "From unix_socket_directories. Set this if clients connect through a Unix socket: "
-                + "the socket in this directory routes them to the primary"
+                "From unix_socket_directories. Set this if clients connect through a Unix socket. "
+                + "The proxy then creates a socket in this directory, and routes those clients to "
+                + "the primary"
             result.suggest("proxy_socket_directory", first, comment)
         }
     }

@@ -20,14 +20,13 @@ enum PatroniMappings {
             restapi.certfile restapi.keyfile restapi.keyfile_password restapi.cafile restapi.ciphers
             restapi.verify_client restapi.http_extra_headers restapi.https_extra_headers restapi.server_tokens
             """,
-            "http_port serves only plain HTTP, with fixed headers: change any health checks that "
-                + "use HTTPS."),
+            "http_port serves only plain HTTP, and its headers cannot be configured. Change any "
+                + "HTTPS health checks to HTTP."),
         KeyMapping(.noCounterpart, "log", "The agent logs to the journal, or to standard error."),
         KeyMapping(
             .noCounterpart, "watchdog",
-            "Matriarch has its own watchdog process, which stops a primary that has lost contact "
-                + "with the majority of voters. To be protected even if that process fails, set "
-                + "watchdog_device."),
+            "Matriarch's guard stops a primary that has lost contact with the majority of voters. "
+                + "To prevent split brain even if the guard fails, set watchdog_device."),
         KeyMapping(
             .attention, "citus", "Matriarch does not notify the Citus coordinator when a worker fails over."),
         KeyMapping(
@@ -81,8 +80,8 @@ enum PatroniMappings {
                 + "you created do not."),
         KeyMapping(
             .attention, "standby_cluster",
-            "This is a standby cluster. Either promote it before you migrate it, or create a new "
-                + "Matriarch standby cluster with the setting standby_source."),
+            "This Patroni cluster is a standby cluster. Either promote it before the migration, "
+                + "or create a new Matriarch standby cluster with the setting standby_source."),
     ]
 
     /// Keys that both configurations may have.

@@ -38,21 +38,23 @@ struct ConfFile {
             file in
             guard !include.isTooDeep, paths.count < Self.mostFiles else {
                 let limit =
-                    "files more than \(SettingInclude.mostDepth) levels deep, or more than "
+                    "more than \(SettingInclude.mostDepth) levels deep, or name more than "
                     + "\(Self.mostFiles) files"
-                throw ImportError(path, line: line, "includes \(limit): does the file include itself?")
+                throw ImportError(
+                    path, line: line, "includes are nested \(limit): does the file include itself?")
             }
             if let text = try files.textIfThere(file) { return (file, try lines(text, of: file)) }
             if include.kind == .optionalFile { return nil }
-            throw ImportError(path, line: line, "includes \(file), which does not exist")
+            throw ImportError(path, line: line, "this line includes \(file), which does not exist")
         }
     }
 
     private func files(in directory: String) throws(ImportError) -> [String] {
         switch files.names(directory) {
         case .failure(.missing):
-            throw ImportError(directory, "is named in include_dir, but there is no such directory")
-        case .failure(.unreadable(let reason)): throw ImportError(directory, "cannot be read: \(reason)")
+            throw ImportError(directory, "this directory is named in include_dir, but does not exist")
+        case .failure(.unreadable(let reason)):
+            throw ImportError(directory, "this directory cannot be read: \(reason)")
         case .success(let names): return SettingInclude.files(among: names, in: directory)
         }
     }

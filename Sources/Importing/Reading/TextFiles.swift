@@ -7,11 +7,12 @@ extension ConfigurationFiles {
     func textIfThere(_ path: String) throws(ImportError) -> String? {
         switch bytes(path) {
         case .failure(.missing): return nil
-        case .failure(.unreadable(let reason)): throw ImportError(path, "cannot be read: \(reason)")
+        case .failure(.unreadable(let reason)): throw ImportError(path, "this file cannot be read: \(reason)")
         case .success(let bytes):
             let text = Self.decoded(bytes)
             guard !text.utf8.contains(0) else {
-                throw ImportError(path, "is not a text file, because it contains NUL bytes: save it as UTF-8")
+                throw ImportError(
+                    path, "this is not a text file, because it contains NUL bytes: save it as UTF-8")
             }
             // Old editors of the Mac end lines with a carriage return alone.
             return text.utf8.contains(UInt8(ascii: "\n")) ? text : text.replacing("\r", with: "\n")

@@ -40,7 +40,7 @@ final class YAMLReader {
         input = .allocate(capacity: text.utf8.count + 1)
         _ = input.initialize(from: text.utf8)
         let isReady = yaml_parser_initialize(parser) == 1
-        precondition(isReady, "out of memory: libyaml could not create a parser")
+        precondition(isReady, "there is not enough memory to read this file")
         yaml_parser_set_input_string(parser, input.baseAddress, text.utf8.count)
     }
 
@@ -69,8 +69,8 @@ final class YAMLReader {
             guard let anchored = anchors[event.text] else {
                 throw error(
                     event.mark,
-                    "YAML reads a value that begins with * as an alias, but no anchor has this name: "
-                        + "if you meant plain text, put the value in quotes")
+                    "this value begins with *, so YAML reads it as an alias, but no anchor has "
+                        + "this name. If you meant plain text, put the value in quotes")
             }
             try count(anchored.values, anchored.bytes, depth: depth + anchored.height, at: event.mark)
             return anchored.value
@@ -103,7 +103,9 @@ final class YAMLReader {
         guard values > Self.mostValues || bytes > Self.mostBytes else { return }
         let limit = "\(Self.mostValues) values or \(Self.mostBytes.byteSize)"
         throw error(
-            mark, "the file is too large: with its YAML aliases written out, it has more than \(limit)")
+            mark,
+            "the file is too large: after its YAML aliases are expanded, it has more than "
+                + "\(limit)")
     }
 
     private func sequence(depth: Int) throws(ImportError) -> YAML {
@@ -171,8 +173,8 @@ final class YAMLReader {
         if let tag = event.tag, tag != "!", !tag.hasPrefix("tag:yaml.org,2002:") {
             throw error(
                 event.mark,
-                "YAML reads a value that begins with ! as a tag, and Patroni does not support this "
-                    + "tag: put the value in quotes")
+                "this value begins with !, so YAML reads it as a tag, which Patroni does not "
+                    + "support: put the value in quotes")
         }
         return event
     }

@@ -9,7 +9,8 @@ struct RepmgrImport {
     init(_ path: String, _ files: ConfigurationFiles) throws(ImportError) {
         let file = try ConfFile(path, files)
         guard ["node_id", "node_name", "conninfo"].contains(where: { file.values[$0] != nil }) else {
-            throw ImportError(path, "is not a repmgr.conf: it sets none of node_id, node_name and conninfo")
+            throw ImportError(
+                path, "this is not a repmgr.conf: it sets none of node_id, node_name and conninfo")
         }
         rest = file.values
         result.sources = file.paths
@@ -64,8 +65,8 @@ struct RepmgrImport {
             result.setAddress(host, from: "the host of conninfo")
         } else {
             let text =
-                "The import needs exactly one host in conninfo, and could not find it: set "
-                + "node_address yourself, and check proxy_port."
+                "This node's address was not imported, because conninfo does not name exactly one "
+                + "host. Set node_address yourself, and check proxy_port."
             result.remark(.attention, "conninfo", text)
         }
         let port =
@@ -117,16 +118,16 @@ struct RepmgrImport {
         case false?:
             result.remark(
                 .attention, nil,
-                "This Postgres has no synchronous_standby_names. By default, Matriarch makes commits "
-                    + "wait for a standby once the cluster has three members. To keep replication "
-                    + "asynchronous, set synchronous_mode = 'off'.")
+                "This Postgres has no synchronous_standby_names. By default, Matriarch turns on "
+                    + "synchronous replication when the cluster has three or more members. To keep "
+                    + "replication asynchronous, set synchronous_mode = 'off'.")
         case nil:
             result.remark(
                 .attention, nil,
-                "The import could NOT read postgresql.conf. If synchronous_standby_names is set on "
-                    + "the primary, set synchronous_mode = 'quorum_strict', because the default, 'auto', "
-                    + "gives WEAKER protection against data loss. Otherwise, synchronous_mode = 'off' "
-                    + "keeps replication asynchronous.")
+                "The import could NOT read postgresql.conf. If synchronous_standby_names is set "
+                    + "on the primary, set synchronous_mode = 'quorum_strict'. The default, 'auto', "
+                    + "gives WEAKER protection against data loss. If synchronous_standby_names is not "
+                    + "set, synchronous_mode = 'off' keeps replication asynchronous.")
         }
     }
 }
