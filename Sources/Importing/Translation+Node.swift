@@ -88,9 +88,10 @@ extension Translation {
         set("synchronous_mode", "quorum_strict", from: origin)
         remark(
             .attention, origin,
-            "Matriarch chooses the synchronous standbys: a commit waits for one standby if the "
-                + "primary's region has two, and for two if it has four. If your commits now wait for more "
-                + "standbys, or for specific ones, Matriarch gives WEAKER protection against data loss.")
+            "Matriarch chooses the synchronous standbys. With two standbys in the primary's region, a "
+                + "commit waits for one of them. With four, it waits for two. If your commits currently "
+                + "wait for more standbys, or for specific ones, Matriarch gives WEAKER protection "
+                + "against data loss.")
         noteFirstStandby()
     }
 

@@ -58,12 +58,14 @@ public enum RefusalReason: Hashable, Sendable, CustomStringConvertible {
             "that node has a different cluster secret; if that node belongs to this cluster, "
                 + "copy this cluster's secret file to it"
         case .retiredSecret(let file, let node):
-            "that node's cluster secret was rotated and is no longer valid; if it belongs to this cluster, "
-                + "copy \(file) from \(node) to its cluster_secret_file and restart its matriarchd"
+            "that node's cluster secret was rotated and is no longer valid. If that node belongs to this "
+                + "cluster, copy \(file) from \(node) to that node's cluster_secret_file. Then restart "
+                + "matriarchd on that node"
         case .ownSecretRetired:
-            "that node reports that this node's cluster secret was rotated and is no longer valid. "
-                + "Copy that node's cluster_secret_file to this node and restart matriarchd. If that file "
-                + "still holds the old secret, that node's log shows which file to copy"
+            "that node reports that this node's cluster secret was rotated and is no longer valid. Copy "
+                + "that node's cluster_secret_file to this node and restart matriarchd. If that node's "
+                + "cluster_secret_file also holds the old secret, copy the file named in that node's log "
+                + "instead"
         case .proofRefused(let why):
             "that node rejected this node's credentials (\(why)); both nodes need the same cluster secret, "
                 + "or certificates from the same CA"

@@ -24,7 +24,7 @@ extension PeerNetwork {
             return link
         } catch {
             Log.error(
-                "cannot add a peer connection to the event loop",
+                "cannot set up a connection with another member",
                 [("address", remote), ("reason", error.reason)])
             Glibc.close(socket)
             return nil

@@ -28,7 +28,8 @@ public struct CertificateError: Error, Equatable, Sendable, CustomStringConverti
             (key, authorities) = ("tls_ca_key_file = '\(keyPath)'", "tls_ca_file = '\(authoritiesPath)'")
             description =
                 "\(key): cannot issue a certificate for '\(name)' (\(reason)); the file must hold the "
-                + "private key, in PEM form and without a password, of a CA in \(authorities)"
+                + "private key of a CA in \(authorities). The key must be in PEM form, without a "
+                + "password"
             return
         case .secret:
             description = "cannot issue a certificate for '\(name)' from the cluster secret: \(reason)"

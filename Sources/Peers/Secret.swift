@@ -182,22 +182,28 @@ public struct SecretError: Error, Equatable, Sendable, CustomStringConvertible {
         case .missing:
             "no such file; make one with `matriarch secret create`, or copy it from another node"
         case .exists:
-            "already exists and was not changed; a cluster has one secret, the same on every node"
-        case .notAFile: "is not a regular file"
-        case .noHeader: "must begin with the line \"\(ClusterSecret.header)\"; is this the right file?"
-        case .notHexadecimal: "must hold only hexadecimal digits after its first line"
-        case .unreadable(let reason): "cannot be read: \(reason); must be readable by the user of the agent"
+            "the file already exists and was not changed; a cluster has one secret, the same on every node"
+        case .notAFile: "this is not a regular file"
+        case .noHeader:
+            "the file must begin with the line \"\(ClusterSecret.header)\"; is this the right "
+                + "file?"
+        case .notHexadecimal: "the file must hold only hexadecimal digits after its first line"
+        case .unreadable(let reason):
+            "the file cannot be read: \(reason); it must be readable by the user "
+                + "that runs the agent"
         case .notPermitted(let reason):
             "this user may not write the file: \(reason); run the command as root, "
                 + "or choose another file with --output"
-        case .unwritable(let reason): "cannot be written: \(reason)"
+        case .unwritable(let reason): "the file cannot be written: \(reason)"
         case .owner(let owner, let rightful):
-            "belongs to user \(owner), but must belong to root or to user \(rightful), who runs this program"
+            "the file belongs to user \(owner), but must belong to root or to user \(rightful), who runs "
+                + "this program"
         case .mode(let mode):
-            "has mode 0\(String(mode, radix: 8)); group and others must have no access: chmod 0600"
-        case .version(let line): "begins with \"\(line)\", but this agent reads only version 1"
+            "the file has mode 0\(String(mode, radix: 8)); group and others must have no access: chmod 0600"
+        case .version(let line): "the file begins with \"\(line)\", but this agent reads only version 1"
         case .length(let digits):
-            "contains \(digits) hexadecimal digits, but a valid secret has \(ClusterSecret.byteCount * 2)"
+            "the file contains \(digits) hexadecimal digits, but a valid secret has "
+                + "\(ClusterSecret.byteCount * 2)"
         }
     }
 }

@@ -330,7 +330,9 @@ private func withCStrings<Result>(
     defer { for pointer in pointers { free(pointer) } }
     return pointers.withUnsafeBufferPointer { buffer in
         guard let start = buffer.baseAddress else {
-            fatalError("internal error: the argument list for a child process has no memory address")
+            fatalError(
+                "internal error (please report it; restarting is safe): the argument list for a "
+                    + "child process has no memory address")
         }
         return body(start)
     }

@@ -87,7 +87,8 @@ public enum SecureRandom {
             }
             if got < 0, errno != EINTR {
                 fatalError(
-                    "getrandom failed with \(errno): secrets cannot be generated without random numbers")
+                    "cannot generate secrets, because the kernel supplies no random numbers (getrandom "
+                        + "failed with errno \(errno))")
             }
             filled += max(0, got)
         }

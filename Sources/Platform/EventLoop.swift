@@ -97,8 +97,8 @@ public final class EventLoop: @unchecked Sendable {
         assertOnLoop()
         guard let current = registration(of: fd) else {
             fatalError(
-                "internal error: the event loop was asked to update file descriptor \(fd), which it "
-                    + "does not watch")
+                "internal error (please report it; restarting is safe): the event loop was asked to update "
+                    + "file descriptor \(fd), which it does not watch")
         }
         if current.interest == interest { return }
         registrations[Int(fd)]?.interest = interest
@@ -147,7 +147,9 @@ public final class EventLoop: @unchecked Sendable {
     public func post(_ work: @escaping @Sendable () -> Void) {
         let first = mailbox.withLock { mailbox in
             if mailbox.work.count >= Self.mailboxLimit {
-                fatalError("internal error: the event loop is stuck, with \(Self.mailboxLimit) jobs waiting")
+                fatalError(
+                    "internal error (please report it; restarting is safe): the event loop is "
+                        + "stuck, with \(Self.mailboxLimit) jobs waiting")
             }
             mailbox.work.append(work)
             return mailbox.work.count == 1
@@ -192,7 +194,9 @@ public final class EventLoop: @unchecked Sendable {
             armTimer()
             let count = epoll_wait(epoll, &events, Int32(events.count), -1)
             if count < 0, errno != EINTR {
-                fatalError("internal error: the event loop's call of epoll_wait failed with errno \(errno)")
+                fatalError(
+                    "internal error (please report it; restarting is safe): the event loop's call "
+                        + "of epoll_wait failed with errno \(errno)")
             }
             for event in events.prefix(max(0, Int(count))) {
                 if isStopped { return }
@@ -246,7 +250,9 @@ public final class EventLoop: @unchecked Sendable {
         let time = max(Instant(nanoseconds: 1), earliest)
         var setting = itimerspec(it_interval: timespec(), it_value: timespec(time))
         if timerfd_settime(timer, Int32(TFD_TIMER_ABSTIME), &setting, nil) != 0 {
-            fatalError("internal error: the event loop's call of timerfd_settime failed with errno \(errno)")
+            fatalError(
+                "internal error (please report it; restarting is safe): the event loop's call of "
+                    + "timerfd_settime failed with errno \(errno)")
         }
     }
 
@@ -265,13 +271,17 @@ public final class EventLoop: @unchecked Sendable {
         var event = Self.event(fd, interest, serial)
         if epoll_ctl(epoll, operation, fd, &event) != 0 {
             fatalError(
-                "internal error: the event loop's call of epoll_ctl (operation \(operation)) on file "
-                    + "descriptor \(fd) failed with errno \(errno)")
+                "internal error (please report it; restarting is safe): the event loop's call of epoll_ctl "
+                    + "(operation \(operation)) on file descriptor \(fd) failed with errno \(errno)")
         }
     }
 
     private func assertOnLoop() {
-        if !isCurrent { fatalError("internal error: the event loop was called from another thread") }
+        if !isCurrent {
+            fatalError(
+                "internal error (please report it; restarting is safe): the event loop "
+                    + "was called from another thread")
+        }
     }
 
     private static func event(_ fd: Int32, _ interest: Interest, _ serial: UInt32) -> epoll_event {

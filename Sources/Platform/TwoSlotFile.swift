@@ -83,8 +83,8 @@ public struct TwoSlotFile: Sendable {
     public mutating func store(_ payload: [UInt8]) throws(SystemError) {
         guard let (slot, sequence) = next else {
             fatalError(
-                "internal error: attempt to write the state file \(paths[0]), which is corrupt or has "
-                    + "not been read yet")
+                "internal error (please report it): attempt to write the state file \(paths[0]), which is "
+                    + "corrupt or has not been read yet")
         }
         if payload.count > Self.payloadLimit {
             throw SystemError(
@@ -132,7 +132,7 @@ public struct TwoSlotFile: Sendable {
             bytes = try Files.readAll(path, limit: headerBytes + payloadLimit)
         } catch {
             if error.code == ENOENT { return .missing }
-            if error.code == EFBIG { return .bad("\(path): too large for a state file") }
+            if error.code == EFBIG { return .bad("\(path): the file is too large for a state file") }
             throw error
         }
         return decode(bytes, of: path)
@@ -142,7 +142,7 @@ public struct TwoSlotFile: Sendable {
         guard bytes.count >= headerBytes else {
             return .bad("\(path): only \(bytes.count) bytes, incompletely written")
         }
-        guard bytes.starts(with: magic) else { return .bad("\(path): has no state file header") }
+        guard bytes.starts(with: magic) else { return .bad("\(path): the file has no state file header") }
         let header = bytes[..<(headerBytes - 4)]
         let payload = bytes[headerBytes...]
         func number(_ field: Range<Int>) -> UInt64 { UInt64(littleEndianBytes: bytes[field]) }

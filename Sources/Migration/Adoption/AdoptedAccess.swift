@@ -94,8 +94,8 @@ struct AdoptedAccess {
         if terms.wantsTLS, !OperatorTLS.isTrue(settings.assigned["ssl"]),
             [.hostssl, .hostnossl].contains(rule.kind)
         {
-            return "after the adoption the server will offer TLS, and most clients will then use it: "
-                + "those clients will "
+            return "after the adoption the server will offer TLS, and most clients will use TLS. Those "
+                + "clients will then "
                 + (rule.kind == .hostssl ? "match this line" : "no longer match this line")
         }
         guard rule.method == "trust" else { return nil }

@@ -102,13 +102,14 @@ public struct Adoption {
         var notes = [
             "this standby gets the cluster's access rules, which come from the primary: its own pg_hba.conf "
                 + "and pg_ident.conf are not read",
-            "this standby will follow the cluster's primary, after pg_rewind if its WAL has diverged",
+            "this standby will follow the cluster's primary. If the standby's WAL has diverged, pg_rewind "
+                + "runs first",
         ]
         let control = try old.run("pg_controldata", ["-D", old.dataDirectory], timeout: .seconds(10))
         if control.contains(#/wal_log_hints setting: +off/#), control.contains(#/checksum version: +0/#) {
             notes.append(
-                "this standby has neither data checksums nor wal_log_hints: pg_rewind can't be used, "
-                    + "so if this standby has diverged, it is cloned, not rewound")
+                "this standby has neither data checksums nor wal_log_hints: pg_rewind can't be used. If "
+                    + "this standby has diverged, it is cloned from scratch")
         }
         return notes
     }

@@ -55,8 +55,8 @@ struct FormerServer {
             } else {
                 throw PostgresError.refused(
                     old.data("postmaster.opts"),
-                    "Postgres was started with the option \(flag), which adopt can't carry over: "
-                        + "start Postgres once without that option, then run adopt again"
+                    "Postgres was started with the option \(flag), which adopt can't carry over: restart "
+                        + "Postgres without that option, then run adopt again"
                 )
             }
         }
@@ -90,8 +90,8 @@ struct FormerServer {
             if let path = places.first(where: { $0.hasPrefix("/") && Files.exists($0) }) { return path }
             throw PostgresError.refused(
                 old.data("postmaster.opts"),
-                "Postgres last ran with config_file = '\(named)', but that file was not found: put "
-                    + "the file back, or start Postgres once with the right config_file")
+                "Postgres last ran with config_file = '\(named)', but that file was not found: put the "
+                    + "file back, or start Postgres with the right config_file and run adopt again")
         }
         let places = [configurationDirectory, old.dataDirectory, debianDirectory].compactMap { $0 }
         guard let path = places.map({ $0 + "/postgresql.conf" }).first(where: Files.exists) else {

@@ -148,15 +148,15 @@ struct SettingDifferences {
     }
 
     private static func waiting(in mode: String) -> String {
-        let strict = ". To make commits always wait, use quorum_strict"
+        let strict = ". To keep replication synchronous at all times, use quorum_strict"
         return "with synchronous_mode = \(mode) "
             + ([
                 "off": "commits will not wait" + strict,
-                "auto": "commits will wait once three members have valid data, but will stop waiting for "
-                    + "a standby that fails"
+                "auto": "replication is asynchronous until three members have valid data. Then it is "
+                    + "synchronous, but commits stop waiting for a standby that fails"
                     + strict,
-                "quorum": "commits will wait once a standby has joined the cluster, but will stop waiting "
-                    + "for a standby that fails" + strict,
+                "quorum": "replication is asynchronous until a standby has joined the cluster. Then it is "
+                    + "synchronous, but commits stop waiting for a standby that fails" + strict,
             ][mode] ?? "commits wait only for standbys that have joined the cluster")
     }
 

@@ -25,13 +25,13 @@ struct CopyCheck {
         for subpath in ["base", "global", "pg_xact", "pg_wal"]
         where try PostgresFiles.names(in: copy.data(subpath), as: subpath).isEmpty {
             throw refusal(
-                "\(subpath) is missing or empty, so the copy is incomplete: copy all disks of the "
-                    + "member at the same instant, while the member is not being cloned or rewound")
+                "\(subpath) is missing or empty, so the copy is incomplete. Copy all disks of the member "
+                    + "at the same instant, while the member is not being cloned or rewound")
         }
         if Files.exists(copy.data("backup_label")), Files.size(of: copy.data("tablespace_map")) ?? 0 > 0 {
             throw refusal(
-                "the copy's tablespace_map lists the original server's directories: point the links "
-                    + "in pg_tblspc at the copies of the tablespaces, and remove tablespace_map")
+                "the copy's tablespace_map lists the original server's directories. First point the links "
+                    + "in pg_tblspc at the copies of the tablespaces. Then remove tablespace_map")
         }
     }
 
@@ -46,8 +46,8 @@ struct CopyCheck {
         for other in others.sorted() {
             if let shared = own.first(where: { Files.isSame(copy.data($0), "\(other)/\($0)") }) {
                 throw refusal(
-                    "the copy's \(shared) points to files that the data directory \(other) also uses: "
-                        + "copy those files too, and point \(copy.data(shared)) at the new copy")
+                    "the copy's \(shared) points to files that the data directory \(other) also uses. "
+                        + "First copy those files too. Then point \(copy.data(shared)) at the new copy")
             }
         }
         // A directory that can't be read matters only if the WAL creates a tablespace.
@@ -55,9 +55,9 @@ struct CopyCheck {
         if case .success([]) = used { return }
         for path in try tablespacesInWAL() where try used.get().contains(where: { Files.isSame($0, path) }) {
             throw refusal(
-                "the copy's WAL creates the tablespace \(path), which another data directory on this "
-                    + "machine uses: adopt the copy on another machine, or take a new copy after the next "
-                    + "checkpoint")
+                "recovery of the copy would create a tablespace in \(path), but another data directory on "
+                    + "this machine uses that path. Adopt the copy on another machine, or take a new copy "
+                    + "after the next checkpoint")
         }
     }
 

@@ -43,9 +43,9 @@ struct FormerManager {
             sessions?.hasStandbys != false
         else { return [] }
         return [
-            "Patroni is not paused, and would promote a standby on another machine. Start Patroni here "
-                + "again, then \(Manager.patroni.remedy). If no Patroni runs anywhere, stop Postgres "
-                + "yourself first"
+            "Patroni is not paused, and would promote a standby on another machine. First start Patroni "
+                + "here again, so that you can pause it. Then \(Manager.patroni.remedy). If no Patroni "
+                + "runs anywhere, stop Postgres yourself instead, and run adopt again"
         ]
     }
 
@@ -142,7 +142,7 @@ struct FormerManager {
                     + "retain WAL",
                 slots.permanent
             ),
-            ("this library is removed from shared_preload_libraries", loadsRepmgr ? ["repmgr"] : []),
+            ("adopt removes this library from shared_preload_libraries", loadsRepmgr ? ["repmgr"] : []),
             ("Patroni's files are moved to \(OriginalFiles.name)", patroni?.files ?? []),
         ]
         return lists.filter { !$0.1.isEmpty }.map { "\($0.0): \($0.1.joined(separator: ", "))" }

@@ -47,13 +47,13 @@ public struct ReleaseByHand {
         if let signOfSuccessor {
             throw PostgresError.refused(
                 Self.doing,
-                "\(signOfSuccessor). Release \(names) first, and start Postgres on each. If none of "
-                    + "them is a primary, run this command again. If one of them is a primary, first create "
-                    + "standby.signal in this node's data directory")
+                "\(signOfSuccessor). Release \(names) first, and start Postgres on each. If one of them is "
+                    + "then a primary, create standby.signal in this node's data directory. Finally, run "
+                    + "this command again")
         }
         return [
-            "WARNING: this node will start as a primary, because it was the primary when its agent "
-                + "last ran. It gets no answer from the agent or from Postgres on \(names). If another "
+            "WARNING: this node will start as a primary, because it was the primary when its agent last "
+                + "ran. This node gets no answer from the agent or from Postgres on \(names). If another "
                 + "member was promoted, or is still running but unreachable, there will be two primaries",
             "WARNING: release the other members too, before matriarchd starts on any of them. "
                 + "Otherwise their agents would elect a new primary",

@@ -108,8 +108,8 @@ struct ReleasedFiles {
     private func archiveNotes(_ tool: PgBackRest?) -> [String] {
         guard let tool else { return [] }
         return [
-            "WAL is still archived to the backup repository, as configured in \(tool.settingsFile). "
-                + "If you move the data directory, change pg1-path in that file, or archiving fails and "
+            "WAL is still archived to the backup repository, as configured in \(tool.settingsFile). If you "
+                + "move the data directory, change pg1-path in that file. Otherwise archiving fails and "
                 + "pg_wal fills up",
             "Backups are no longer taken or expired automatically. Run this on the primary now, "
                 + "and then on a schedule: "

@@ -71,8 +71,8 @@ extension PostgresInstance {
                 let verdict = rule?.isReject == false ? "allowed" : "refused"
                 let cause = line.map { " by line \($0) (\(rule?.method ?? ""))" } ?? ""
                 remarks.append(
-                    "through the proxy of \(member), a member without data, a client from "
-                        + "\(client.host) is \(verdict)\(cause)")
+                    "a client from \(client.host) is \(verdict)\(cause) if it connects through the proxy "
+                        + "of \(member), a member without data")
             }
         }
         return remarks

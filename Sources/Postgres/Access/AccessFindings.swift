@@ -66,8 +66,8 @@ extension PostgresInstance {
                 "the superuser \(role.name) may log in from anywhere"
                     + (line.map { ", by line \($0) of the rules (\(rule.method))" } ?? ": no rules are set"),
                 remedy:
-                    "run `matriarch access show > rules.conf`, list in that file the networks that "
-                    + "\(role.name) may log in from, and then run `matriarch access set rules.conf`")
+                    "first run `matriarch access show > rules.conf`. In that file, list the networks that "
+                    + "\(role.name) may log in from. Then run `matriarch access set rules.conf`")
             if rule.method == "trust" { finding.isAdvice = nil }
             return finding
         }
@@ -84,8 +84,8 @@ extension PostgresInstance {
         return try matcher.query(statement).cells.map { row in
             Finding(
                 .note, "slots",
-                "the physical slot \(row[0] ?? "") is on this member only, so after a failover the new "
-                    + "primary may lack the WAL that its consumer needs. On this member, the slot "
+                "the physical slot \(row[0] ?? "") is on this member only. After a failover, the new "
+                    + "primary may lack the WAL that the slot's consumer needs. On this member, the slot "
                     + "keeps WAL until it is dropped",
                 remedy:
                     "list all members as hosts in the consumer's connection string, at port \(port) with "

@@ -56,7 +56,7 @@ extension PostgresInstance {
 
     package static let poolerWarning = AccessError(
         "the addresses in the rules have no effect on clients of the pooler, since Postgres sees the "
-            + "pooler's address: restrict those clients in the pooler (auth_hba_file in PgBouncer)")
+            + "pooler's address. Restrict those clients in the pooler (auth_hba_file in PgBouncer)")
 
     private func warning(about rule: HBARule, _ client: ClientRules, _ own: OwnNetworks) -> AccessError? {
         let line = rule.line.number
@@ -91,8 +91,8 @@ extension PostgresInstance {
             AccessError(
                 line: $0.line.number,
                 "this \($0.method) rule for a loopback address does not apply on members without data "
-                    + "(\(members.joined(separator: ", "))): for local clients on those members, add a line "
-                    + "with a password method, or a line for the member's own address")
+                    + "(\(members.joined(separator: ", "))). For local clients on those members, add a "
+                    + "line with a password method, or a line for the member's own address")
         }
     }
 

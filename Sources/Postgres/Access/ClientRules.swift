@@ -40,19 +40,21 @@ package struct ClientRules {
         try self.init(rules: policy.rules, ident: policy.ident)
     }
 
-    private static let unread = "a list of names in an @file can only be loaded with `matriarch access set`"
+    private static let unread =
+        "this line reads names from a file (@file), which only `matriarch access "
+        + "set` can load"
 
     package static func refusal(to rule: HBARule) -> String? {
         if rule.line.fields.joined().contains(where: { $0.file != nil }) { return unread }
         if let hidden = rule.options.first(where: { $0.setting == AccessWord.mask }) {
             return
-                "the value of \(hidden.name) is masked: run `matriarch access show` as root to get the "
-                + "rules with the real value"
+                "the value of \(hidden.name) is masked, so it is not the real value. To get the rules with "
+                + "the real value, run `matriarch access show` as root"
         }
         if let name = rule.hostName, name.hasPrefix(".") {
             return
                 "the domain suffix \"\(name)\" is not supported, because behind a proxy Postgres can't "
-                + "look up a client's host name: write whole host names, or a network such as "
+                + "look up a client's host name. Write full host names, or a network such as "
                 + "10.1.0.0/16"
         }
         if let name = rule.hostName, !Config.PeerAddress.isHost(name) {

@@ -125,8 +125,8 @@ package struct HBARule {
     /// Says so if the rule's host name has no address.
     package func unmatchedName(_ own: OwnNetworks) -> String? {
         guard let hostName, networks(own).isEmpty else { return nil }
-        return "\(hostName) matches no client: none of its addresses has a reverse DNS look-up that "
-            + "returns this name"
+        return "\(hostName) matches no client: none of its addresses resolves back to this name in reverse "
+            + "DNS"
     }
 
     /// The rule on one line, with another address, and without its comment.

@@ -43,8 +43,8 @@ package struct LoopbackClasses {
         }
         guard size > Self.mostBytes else { return }
         Log.error(
-            "local clients of some proxy members are refused, because there are too many access rules "
-                + "to repeat them in pg_hba.conf for each proxy member"
+            "on some members that run only a proxy, local clients are refused. The access rules must be "
+                + "repeated in pg_hba.conf for each such member, and there are too many rules"
         )
     }
 

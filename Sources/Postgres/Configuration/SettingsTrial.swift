@@ -144,8 +144,8 @@ extension PostgresInstance {
         }
         if setting.name == "recovery_min_apply_delay" {
             return
-                "if replay were delayed on all members, no standby could take over in a failover. To "
-                + "delay one standby, give that member the tag `delay`"
+                "as a cluster-wide setting, this would delay replay on all members, so no standby could "
+                + "take over in a failover. To delay one standby, give that member the tag `delay`"
         }
         if setting.name == "max_connections", let wanted = Int(setting.value),
             wanted <= ManagedSettings.reservedConnections

@@ -74,7 +74,9 @@ struct DamageSearch {
             record.unexplained = record.unexplained.filter { failures[$0.key] != $0.value }
             (ofFailures, restsUntil) = (nil, BootClock.now() + began.elapsed * Self.restsForEach)
             if pages.isEmpty {
-                Log.warning("Postgres has counted a checksum failure, but no page on disk is damaged now")
+                Log.warning(
+                    "Postgres has counted a checksum failure, but a later scan found no damaged "
+                        + "page on disk")
             }
         }
         if ofClone?.isDone == true { (ofClone, record.isCloneUnchecked) = (nil, false) }

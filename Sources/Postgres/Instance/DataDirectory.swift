@@ -22,9 +22,8 @@ package enum DataDirectory {
         guard Files.isMountPoint(directory) else { return }
         throw PostgresError.refused(
             "data_directory = '\(directory)' is a mount point, so a clone could not replace the directory",
-            "set data_directory to a subdirectory of the mount point; if the member has data, first stop "
-                + "matriarchd "
-                + "and move the files into that directory")
+            "if the member has data, stop matriarchd and move the files into a subdirectory of the mount "
+                + "point. With or without data, set data_directory to a subdirectory")
     }
 
     /// The major version that created the data directory.
