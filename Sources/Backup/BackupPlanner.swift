@@ -122,7 +122,7 @@ extension BackupCatalog {
     public var damage: String? {
         guard let newest, newest.hasErrors else { return nil }
         let sound = backups.last { !$0.hasErrors }.map {
-            "\($0.label) is the last backup without damage, and is kept until a newer undamaged one exists"
+            "\($0.label) is the newest undamaged backup, and is kept until there is a newer one"
         }
         return "backup \(newest.label) holds damaged pages that fail their checksum; "
             + (sound ?? "there is no backup without damage")

@@ -115,7 +115,10 @@ public struct BackupRun: Sendable {
             let session = try instance.openSession(until: .after(.seconds(10)))
             if try session.query(isRecorded, until: .after(Self.settlingTime)).value == "t" { return }
             try session.checkpoint(isWanted: isWanted)
-        } catch { throw BackupError("the checkpoint that a backup needs after a promotion failed: \(error)") }
+        } catch {
+            throw BackupError(
+                "the backup needs a checkpoint after the promotion, but CHECKPOINT failed: \(error)")
+        }
     }
 
     private func awaitArchiving(by tool: PgBackRest, isWanted: () -> Bool) throws(BackupError) {

@@ -57,14 +57,16 @@ public struct AgentArguments: Hashable, Sendable {
             }
             let (name, attached) = Self.split(word)
             guard name.hasPrefix("--"), name.count > 2 else {
-                throw ConfigurationError(at: .flag(word), "is not a flag; see matriarchd --help")
+                throw ConfigurationError(
+                    at: .flag(word),
+                    "unexpected argument; matriarchd takes only flags (see matriarchd --help)")
             }
             let key = String(name.dropFirst(2)).replacing("-", with: "_")
             guard ["config", "adopt"].contains(key) || Setting.named(key) != nil else {
                 throw Self.unknown(name, key)
             }
             guard let value = attached ?? rest.popFirst() else {
-                throw ConfigurationError(at: .flag(name), "needs a value: \(name) VALUE")
+                throw ConfigurationError(at: .flag(name), "this flag needs a value: \(name) VALUE")
             }
             switch key {
             case "config": path = value
@@ -94,14 +96,14 @@ public struct AgentArguments: Hashable, Sendable {
     /// What there is besides the settings, for the help and the manual page.
     public static let options = [
         ("--config FILE", "the configuration file (default: \(ConfigurationSources.standardPath))"),
-        ("--check-config", "validate all settings and print the timeouts; exit with 78 if invalid"),
+        ("--check-config", "validate all settings and print the timeouts; exit code 78 if one is invalid"),
         ("--json", "with --check-config: print the settings that need a restart of the node, as JSON"),
         ("--describe-config", "print a sample configuration file with comments"),
         ("--run-guard", "run matriarch-guard with this node's settings; used by its systemd unit"),
         ("--run-proxy", "run matriarch-proxy with this node's settings; used by its systemd unit"),
         ("--adopt DIRECTORY", "take over an existing data directory (internal; use `matriarch adopt`)"),
         ("--release", "convert this node to plain Postgres (internal; use `matriarch release`)"),
-        ("--KEY VALUE", "set any setting; overrides the variable MATRIARCH_KEY and the configuration file"),
+        ("--KEY VALUE", "set a setting; overrides the variable MATRIARCH_KEY and the configuration file"),
     ].map { (usage: $0.0, help: $0.1) }
 
     /// The text of `matriarchd --help`.

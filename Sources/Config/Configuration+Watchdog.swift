@@ -24,7 +24,7 @@ extension SettingKind where Value == Duration {
             parse: { (text) throws(Refusal) -> Duration in
                 let value = try any.parse(text)
                 guard value.components.attoseconds == 0 else {
-                    throw .bad("is not a whole number of seconds")
+                    throw .bad("the value is not a whole number of seconds")
                 }
                 return value
             },

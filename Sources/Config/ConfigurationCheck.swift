@@ -33,8 +33,8 @@ struct ConfigurationCheck {
         let (own, issuer) = (["tls_certificate_file", "tls_key_file"], "tls_ca_key_file")
         if configuration.isSet(issuer), let other = own.first(where: { configuration.isSet($0) }) {
             let problem =
-                "makes this node issue its own certificate, so it cannot be combined with \(other); "
-                + "remove one of the two settings"
+                "this setting cannot be combined with \(other), because the agent then issues the "
+                + "node's certificate itself; remove one of the two settings"
             return [contradiction([issuer], problem)]
         }
         let parts = (configuration.isSet(issuer) ? [issuer] : own) + ["tls_ca_file"]
@@ -96,7 +96,8 @@ struct ConfigurationCheck {
             do {
                 try Setting.named("node_name")?.take(configuration.nodeName, &probe)
             } catch {
-                let problem = "the host name \(error.problem); set node_name"
+                let problem =
+                    "the host name cannot be used as the node name (\(error.problem)); set node_name"
                 found.append(contradiction(["node_name"], problem))
             }
         }
@@ -135,8 +136,8 @@ struct ConfigurationCheck {
             found.append(
                 contradiction(
                     ["proxy_pooler_port", "proxy_socket_directory"],
-                    "a pooler needs proxy_socket_directory, because proxy_port would route the pooler "
-                        + "back to itself. Set proxy_socket_directory, and configure the pooler to "
+                    "a pooler must connect through the proxy's Unix socket, because proxy_port routes "
+                        + "to the pooler. First set proxy_socket_directory. Then configure the pooler to "
                         + "connect to the socket in that directory"))
         }
         if configuration.proxyProtocol == .on, configuration.proxyPoolerPort == 0 {
@@ -204,9 +205,10 @@ struct ConfigurationCheck {
             contradiction(
                 ["heartbeat_interval", "lease_duration"],
                 """
-                is too long for a lease of \(Quantity.text(timings.lease)); set heartbeat_interval to at \
-                most \(longest)ms, or increase lease_duration. After three lost heartbeats, a voter would \
-                have \(left) to answer, but needs at least \(Quantity.text(Timings.leastRoundTrip))
+                the heartbeat interval is too long for a lease of \(Quantity.text(timings.lease)); set \
+                heartbeat_interval to at most \(longest)ms, or increase lease_duration. After three lost \
+                heartbeats, a voter would have \(left) to answer, but needs at least \
+                \(Quantity.text(Timings.leastRoundTrip))
                 """)
         ]
     }

@@ -122,7 +122,7 @@ struct ConfigurationReader {
         case .failure(.missing):
             if !mayBeMissing { refuse(file: path, "there is no such file") }
         case .failure(.unreadable(let reason)):
-            refuse(file: path, "cannot be read: \(reason)")
+            refuse(file: path, "the file cannot be read: \(reason)")
         }
     }
 
@@ -135,13 +135,14 @@ struct ConfigurationReader {
         guard line.key == "include_dir" else {
             let earlier = configuration.origin(of: line.key)
             if case .file = earlier {
-                let text = "was already set at \(earlier); this later line overrides it"
+                let text = "this setting was already set at \(earlier); this later line overrides it"
                 notices.append(ConfigurationNotice(origin: origin, key: line.key, text: text))
             }
             return take(line.key, line.value, from: origin)
         }
         guard depth < SettingInclude.mostDepth else {
-            let problem = "is nested more than \(SettingInclude.mostDepth) deep; does it include itself?"
+            let problem =
+                "includes are nested more than \(SettingInclude.mostDepth) deep; does a file include itself?"
             return refuse(line.key, line.value, origin, problem)
         }
         include(directory: absolute(line.value, besides: path), from: origin, depth: depth + 1)
@@ -155,7 +156,7 @@ struct ConfigurationReader {
         case .failure(.missing):
             refuse("include_dir", directory, origin, "there is no such directory")
         case .failure(.unreadable(let reason)):
-            refuse("include_dir", directory, origin, "cannot be read: \(reason)")
+            refuse("include_dir", directory, origin, "the directory cannot be read: \(reason)")
         }
     }
 
@@ -191,10 +192,10 @@ struct ConfigurationReader {
     /// that are no UTF-8 replaced already.
     private static func checkText(_ value: String) throws(Refusal) {
         if value.unicodeScalars.contains("\u{FFFD}") {
-            throw .bad("has bytes that are not UTF-8, or the replacement character U+FFFD; use UTF-8")
+            throw .bad("the value is not valid UTF-8, or contains the replacement character U+FFFD")
         }
         if value.unicodeScalars.contains(where: \.isControl) {
-            throw .bad("has a control character, which is not allowed in any setting")
+            throw .bad("the value has a control character, which is not allowed in any setting")
         }
     }
 

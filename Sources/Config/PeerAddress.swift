@@ -23,7 +23,9 @@ public struct PeerAddress: Hashable, Sendable, CustomStringConvertible {
 
     static func list(_ text: String) throws(Refusal) -> [PeerAddress] {
         let entries = text.split(separator: ",", omittingEmptySubsequences: false).map { $0.trimmed }
-        guard entries.count <= maximumCount else { throw .bad("has more than \(maximumCount) entries") }
+        guard entries.count <= maximumCount else {
+            throw .bad("the list has more than \(maximumCount) entries")
+        }
         if entries == [""] { return [] }
         var result: [PeerAddress] = []
         for entry in entries { result.append(try one(entry)) }
@@ -35,7 +37,7 @@ public struct PeerAddress: Hashable, Sendable, CustomStringConvertible {
         let rest = isDNS ? String(text.dropFirst(4)) : text
         let (host, port) = try split(rest, of: text)
         guard isHost(host), !(isDNS && isNumeric(host)) else {
-            throw .bad("has the entry '\(text)', which is not host, host:port, [v6]:port or dns:name")
+            throw .bad("the entry '\(text)' must have the form host, host:port, [IPv6]:port or dns:name")
         }
         return PeerAddress(lookup: isDNS ? .allAddresses : .host, host: host, port: port)
     }
@@ -54,7 +56,7 @@ public struct PeerAddress: Hashable, Sendable, CustomStringConvertible {
         }
         guard let portText else { return (host, nil) }
         guard let port = Int(portText), (1...65535).contains(port) else {
-            throw .bad("has the entry '\(entry)', whose port is not a number from 1 to 65535")
+            throw .bad("the port in '\(entry)' is not a number from 1 to 65535")
         }
         return (host, port)
     }

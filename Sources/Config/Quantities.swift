@@ -58,18 +58,18 @@ public enum Quantity {
         let name = text.dropFirst(number.count).drop { $0 == " " }
         let names = units.reversed().map(\.name).joined(separator: ", ")
         guard !number.isEmpty, let value = Double(number) else {
-            throw .bad("is not a number with a unit; write for example \(example)")
+            throw .bad("the value is not a number with a unit; write for example \(example)")
         }
         if name.isEmpty, value == 0 { return 0 }
         guard !name.isEmpty else {
-            throw .bad("has no unit; write for example \(example) (the units are \(names))")
+            throw .bad("the value has no unit; write for example \(example) (the units are \(names))")
         }
         guard let unit = units.first(where: { $0.name == name }) else {
-            throw .bad("has the unknown unit '\(name)'; the units are \(names) (case-sensitive)")
+            throw .bad("unknown unit '\(name)'; the units are \(names) (case-sensitive)")
         }
         let amount = value * Double(unit.factor)
         // 2^62: far above every bound of a setting, and safe to convert.
-        guard amount < 4.6e18 else { throw .bad("is too large") }
+        guard amount < 4.6e18 else { throw .bad("the value is too large") }
         return Int64(amount.rounded())
     }
 }

@@ -27,7 +27,7 @@ public struct SettingChange: Hashable, Sendable, CustomStringConvertible {
         case .shared: "matriarch config set \(key)=…"
         case .creation where key == "primary_region": "matriarch region move \(new)"
         case .creation where key.hasSuffix("_password_file"): "matriarch password rotate"
-        case .creation, .joining: "restore the previous value, because this setting cannot be changed"
+        case .creation, .joining: "this setting cannot be changed: put the previous value back"
         }
     }
 }

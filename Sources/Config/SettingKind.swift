@@ -56,7 +56,9 @@ extension SettingKind where Value == Int {
         return SettingKind(
             allowed: allowed,
             parse: { (text) throws(Refusal) -> Int in
-                guard let value = Int(text) else { throw .bad("is not a whole number; allowed: \(allowed)") }
+                guard let value = Int(text) else {
+                    throw .bad("the value is not a whole number; allowed: \(allowed)")
+                }
                 guard range.contains(value) else { throw .outside(allowed) }
                 return value
             },
@@ -89,10 +91,11 @@ extension SettingKind where Value == String {
                         || "-_.".unicodeScalars.contains(scalar)
                 }
                 guard !text.isEmpty, fits else {
-                    throw .bad("is not a valid \(what); allowed: \(allowed)")
+                    throw .bad("the value is not a valid \(what); allowed: \(allowed)")
                 }
                 guard text.utf8.count <= 63 else {
-                    throw Refusal(problem: "has \(text.utf8.count) characters; a \(what) has at most 63")
+                    throw Refusal(
+                        problem: "the name has \(text.utf8.count) characters; a \(what) has at most 63")
                 }
                 return text
             },
@@ -101,7 +104,7 @@ extension SettingKind where Value == String {
 
     /// Postgres takes paths of up to 1023 bytes, and long names are made below a directory.
     static var path: Self {
-        path(atMost: 512, because: "the names of the files in the directory make the path longer still")
+        path(atMost: 512, because: "Postgres needs room to append file names to it")
     }
 
     /// The path of a unix socket has at most 107 bytes, and the longest name of one is `/.s.PGSQL.65535`.
@@ -118,7 +121,7 @@ extension SettingKind where Value == String {
                 let path = try file.parse(text)
                 let name = path.split(separator: "/").last ?? ""
                 guard name.hasPrefix(".s.PGSQL."), UInt16(name.dropFirst(9)) != nil else {
-                    throw .bad("is not the path of a pooler's socket: it must end in .s.PGSQL.PORT")
+                    throw .bad("this is not the path of a pooler's socket: it must end in .s.PGSQL.PORT")
                 }
                 return path
             },
@@ -129,12 +132,15 @@ extension SettingKind where Value == String {
         SettingKind(
             allowed: "an absolute path",
             parse: { (text) throws(Refusal) -> String in
-                guard text.hasPrefix("/") else { throw .bad("is not an absolute path; begin it with /") }
+                guard text.hasPrefix("/") else {
+                    throw .bad("the value is not an absolute path; begin it with /")
+                }
                 guard text.count > 1 else {
-                    throw .bad("is the root directory; choose a dedicated directory")
+                    throw .bad("the root directory is not allowed; choose a dedicated directory")
                 }
                 guard text.utf8.count <= limit else {
-                    let problem = "is \(text.utf8.count) bytes long; the limit is \(limit), because \(reason)"
+                    let problem =
+                        "the path is \(text.utf8.count) bytes long; the limit is \(limit), because \(reason)"
                     throw Refusal(problem: problem)
                 }
                 return text.hasSuffix("/") ? String(text.dropLast()) : text
@@ -148,7 +154,7 @@ extension SettingKind where Value == String {
             allowed: "a host name or an IP address",
             parse: { (text) throws(Refusal) -> String in
                 guard PeerAddress.isHost(text) else {
-                    throw .bad("is neither a host name nor an IP address; leave the port out")
+                    throw .bad("the value must be a host name or an IP address, without a port")
                 }
                 return text
             },
@@ -161,7 +167,7 @@ extension SettingKind where Value == String {
             allowed: "'*' (all, IPv4 and IPv6) or one IP address",
             parse: { (text) throws(Refusal) -> String in
                 guard text == "*" || PeerAddress.isNumeric(text) else {
-                    throw .bad("is neither '*' nor an IP address")
+                    throw .bad("the value is neither '*' nor an IP address")
                 }
                 return text
             },
@@ -174,10 +180,10 @@ extension SettingKind where Value == String {
             allowed: "a role name of at most 63 bytes, not beginning with pg_",
             parse: { (text) throws(Refusal) -> String in
                 guard !text.isEmpty, text.utf8.count <= 63, !text.contains("\n") else {
-                    throw .bad("is not a role name: it must have 1 to 63 bytes")
+                    throw .bad("a role name must be 1 to 63 bytes long")
                 }
                 guard !text.hasPrefix("pg_") else {
-                    throw .bad("is reserved: Postgres keeps names beginning with pg_ for itself")
+                    throw .bad("role names that begin with pg_ are reserved by Postgres")
                 }
                 return text
             },
@@ -196,7 +202,8 @@ extension SettingKind where Value: RawRepresentable & CaseIterable, Value.RawVal
                 let truth =
                     Set(names) == ["on", "off"] ? Boolean.read(text) : Boolean.words[text.lowercased()]
                 guard let value = Value(rawValue: truth.map { $0 ? "on" : "off" } ?? text.lowercased()) else {
-                    throw .bad("must be one of \(allowed)\(Nearest.suggestion(for: text, among: names))")
+                    throw .bad(
+                        "the value must be one of \(allowed)\(Nearest.suggestion(for: text, among: names))")
                 }
                 return value
             },
@@ -221,7 +228,7 @@ enum Boolean {
 extension SettingKind where Value == [PeerAddress] {
     static var peers: Self {
         SettingKind(
-            allowed: "host, host:port, [v6]:port or dns:name, separated by commas",
+            allowed: "host, host:port, [IPv6]:port or dns:name, separated by commas",
             parse: { (text) throws(Refusal) -> [PeerAddress] in try PeerAddress.list(text) },
             print: { $0.map(\.description).joined(separator: ", ") })
     }
@@ -240,7 +247,7 @@ extension SettingKind where Value == [String] {
                     names.append(try one.parse(part.trimmed))
                 }
                 if let most, names.count > most {
-                    throw .bad("has \(names.count) entries; at most \(most) are allowed")
+                    throw .bad("the list has \(names.count) entries; at most \(most) are allowed")
                 }
                 return names
             },
@@ -257,6 +264,6 @@ extension SettingKind where Value == [String] {
 
 extension Refusal {
     static func outside(_ allowed: String) -> Refusal {
-        Refusal(problem: "is out of range; allowed: \(allowed)")
+        Refusal(problem: "the value is out of range; allowed: \(allowed)")
     }
 }

@@ -26,9 +26,9 @@ extension Setting {
             SettingKind<Duration>.duration(.milliseconds(20)...(.seconds(20))).orUnset, in: .failover,
             change: .restart, default: "lease_duration / 10", example: "500ms",
             help: """
-                How often the leader (the agent that the voters elected, normally on the primary's node) \
-                sends a heartbeat to the voters. Heartbeats renew the lease, which allows the primary to \
-                accept writes. Up to three heartbeats can be lost without putting the lease at risk.
+                How often the leader (normally the primary's agent) sends a heartbeat to the voters. \
+                Heartbeats renew the lease, which allows the primary to accept writes. The primary keeps its \
+                lease even if three heartbeats are lost.
                 """),
         Setting(
             "watchdog_device", \.watchdogDevice, SettingKind<String>.path.orUnset, in: .failover,
@@ -65,8 +65,8 @@ extension Setting {
             "maximum_lag_on_failover", \.maximumLagOnFailover, .size(0...(1 << 40)), in: .failover,
             change: .shared,
             help: """
-                Limits the data loss in a failover when synchronous_mode is 'off'. A standby that is more \
-                than this amount of WAL behind the primary's last known LSN is not promoted automatically.
+                Limits the data loss in a failover when synchronous_mode is 'off'. A standby is not promoted \
+                automatically if it lags behind the primary's last known LSN by more than this amount.
                 """),
         Setting(
             "maximum_replay_time", \.maximumReplayTime,
@@ -75,9 +75,8 @@ extension Setting {
             help: """
                 A limit on a standby's replay backlog: the estimated time that it needs to replay the WAL \
                 that it has already received. If the estimate stays above this limit for 30 seconds, the \
-                standby is reported as not ready. A failover prefers a standby that is ready. The limit does \
-                not forbid a promotion, however: a standby above the limit is still promoted if no other \
-                member could accept writes sooner.
+                standby is reported as not ready. A failover prefers a standby that is ready. A standby \
+                above the limit is still promoted if no other member could accept writes sooner.
                 """),
         Setting(
             "drain_timeout", \.drainTimeout, .duration(.zero...(.seconds(300))), in: .failover,
@@ -91,8 +90,8 @@ extension Setting {
             "stop_timeout", \.stopTimeout, .duration(.seconds(1)...(.seconds(3600))), in: .failover,
             change: .reload,
             help: """
-                How long a planned shutdown of Postgres may take before Postgres is killed. The agent waits \
-                longer for a shutdown checkpoint that is still making progress, but only in three cases: \
+                How long a planned shutdown of Postgres may take before Postgres is killed. In three cases, \
+                the agent waits longer as long as the shutdown checkpoint makes progress. The cases are: \
                 before pg_rewind, during an upgrade, and when a primary stops without another member taking \
                 over.
                 """),
@@ -134,10 +133,9 @@ extension Setting {
                 How long a member may be unreachable before it is removed automatically, together with its \
                 replication slots, as if by 'matriarch member remove'. The time starts again from zero \
                 whenever a new primary is elected. A member without a vote is always removed after this \
-                time. A voter is removed only if the cluster can survive another failure afterwards: at \
-                least three reachable voters must remain, and two of them must be able to become the \
-                primary. The cluster uses the value on the current primary, so set the same value on all \
-                members.
+                time. A voter is removed only if the cluster can survive another failure afterwards. That \
+                requires three reachable voters, of which two can become the primary. The cluster uses the \
+                value on the current primary, so set the same value on all members.
                 """),
         Setting(
             "hang_timeout", \.hangTimeout, .duration(.seconds(5)...(.seconds(3600))), in: .failover,
@@ -152,20 +150,20 @@ extension Setting {
             "hang_failover", \.hangFailover, .choice, in: .failover, change: .reload,
             help: """
                 Whether to fail over when the primary's Postgres or disk hangs and synchronous_mode is \
-                'off'. With 'on', the hung primary is stopped (fenced) and a standby is promoted, which may \
-                lose the newest commits, up to maximum_lag_on_failover. With 'off', Matriarch only raises an \
-                alarm. When synchronous_mode is 'quorum' or 'quorum_strict', no commits can be lost, so a \
+                'off'. With 'on', the hung primary is stopped (fenced) and a standby is promoted. The newest \
+                commits may then be lost, up to maximum_lag_on_failover. With 'off', Matriarch only raises \
+                an alarm. When synchronous_mode is 'quorum' or 'quorum_strict', no commits can be lost, so a \
                 hung primary is always replaced. The cluster uses the value on the current primary, so set \
                 the same value on all members.
                 """),
         Setting(
             "cascade", \.cascade, .choice, in: .failover, change: .reload,
             help: """
-                Controls cascading replication. With 'region', one standby in each region outside the \
-                primary region streams from the primary, and the other standbys in its region stream from \
-                that standby. The WAL is then sent to each region only once. With 'off', all standbys stream \
-                directly from the primary. The cluster uses the value on the current primary, so set the \
-                same value on all members.
+                Controls cascading replication. With 'region', only one standby in each non-primary region \
+                streams from the primary. The other standbys in its region stream from that standby. The WAL \
+                is then sent to each region only once. With 'off', all standbys stream directly from the \
+                primary. The cluster uses the value on the current primary, so set the same value on all \
+                members.
                 """),
     ]
 }

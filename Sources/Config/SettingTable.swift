@@ -52,8 +52,8 @@ extension Setting {
             help: """
                 The certificate, in PEM format, that authenticates this node to the other members. You can \
                 use certificates instead of a cluster secret or together with one. The certificate must be \
-                issued for node_name, be valid for both client and server authentication, and be signed by a \
-                certificate authority in tls_ca_file. If you replace the file, the agent loads the new \
+                issued for node_name and signed by a certificate authority in tls_ca_file. It must be valid \
+                for both client and server authentication. If you replace the file, the agent loads the new \
                 certificate within a minute.
                 """),
         Setting(
@@ -107,8 +107,8 @@ extension Setting {
             help: """
                 The disk usage at which the cluster becomes read-only. When a disk that holds data or WAL is \
                 this full, writes from applications are refused. Writes are accepted again when usage has \
-                dropped 5 percentage points below this limit. As an early warning, an alarm is raised when \
-                usage comes within 10 percentage points of the limit.
+                dropped 5 percentage points below this limit. An early alarm is raised at 10 percentage \
+                points below the limit.
                 """),
         Setting(
             "proxy_sessions", \.proxySessions, .choice, in: .cluster, change: .shared, since: "0.4",
@@ -122,15 +122,15 @@ extension Setting {
         Setting(
             "replication_certificates", \.replicationCertificates, .choice, in: .cluster, change: .restart,
             help: """
-                Whether replication connections are authenticated with the members' certificates. While the \
-                setting tls is on, this setting has no effect on Postgres. With 'require', WAL streaming and \
-                base backups must use TLS, and the connecting node must present a member's certificate. \
-                Postgres then also presents this node's certificate to applications, instead of \
-                ssl_cert_file. If tls_ca_file is not set, the certificates are derived from the cluster \
-                secret. With 'offer', the node presents its certificate but does not require one from other \
-                nodes, so replication is still authenticated by password. A node with 'offer' can therefore \
-                replicate with nodes that have 'off' or 'require'. To change the setting in a running \
-                cluster, first set 'offer' on every node, one at a time, and then set the final value.
+                Whether replication connections are authenticated with the members' certificates. This \
+                setting affects Postgres only if tls = 'off'. With 'require', WAL streaming and base backups \
+                must use TLS, and the connecting node must present a member's certificate. Postgres then \
+                also presents this node's certificate to applications, instead of ssl_cert_file. If \
+                tls_ca_file is not set, the certificates are derived from the cluster secret. With 'offer', \
+                the node presents its certificate but does not require one from other nodes, so replication \
+                is still authenticated by password. A node with 'offer' can therefore replicate with nodes \
+                that have 'off' or 'require'. To change the setting in a running cluster, first set 'offer' \
+                on every node, one at a time. Then set the final value.
                 """),
     ]
 
@@ -140,13 +140,12 @@ extension Setting {
             in: .cluster, change: .restart, example: "host=10.1.0.1,10.1.0.2 port=5432 user=replicator",
             help: """
                 The connection string of a primary outside this cluster. A cluster that is created with this \
-                setting is a standby cluster: it clones that primary and replicates from it until you run \
-                `matriarch cluster promote`. Until then, the members elect a leader, which is the member \
-                that streams from the outside primary. The leader connects with the value in its own file, \
-                so set the same value on all members. After the promotion, the setting is no longer needed, \
-                and it is safer to remove it. Adding the setting to an existing ordinary cluster does not \
-                make it a standby cluster. Instead, that cluster starts no primary, not even in a failover, \
-                as long as any reachable data member has the setting.
+                setting is a standby cluster. Its leader replicates from that primary until you run \
+                `matriarch cluster promote`. The leader uses the value in its own file, so set the same \
+                value on all members. After the promotion, the setting is no longer needed, and it is safer \
+                to remove it. Do not add the setting to an existing ordinary cluster. That does not make it \
+                a standby cluster. It only prevents any primary from starting, even in a failover, while a \
+                reachable data member has the setting.
                 """),
         Setting(
             "standby_source_password_file", \.standbySourcePasswordFile, SettingKind<String>.path.orUnset,
@@ -189,10 +188,10 @@ extension Setting {
             "node_kind", \.nodeKind, .choice, in: .node, change: .joining,
             help: """
                 The kind of this node. A 'data' node runs Postgres, as primary or standby. A 'witness' only \
-                votes in elections; add one to a cluster of two data nodes to get the third voter that \
-                automatic failover needs. A 'proxy' node runs on an application's machine, does not vote, \
-                and only routes that machine's clients to the cluster. Witness and proxy nodes do not run \
-                Postgres and do not need it installed. The kind cannot be changed after the node has joined.
+                votes in elections. It gives a cluster of two data nodes the third voter that automatic \
+                failover needs. A 'proxy' node runs on an application's machine, does not vote, and only \
+                routes that machine's clients to the cluster. Witness and proxy nodes do not run Postgres \
+                and do not need it installed. The kind cannot be changed after the node has joined.
                 """),
         Setting(
             "tags", \.tags, .tags, in: .node, change: .restart, example: "nofailover, rack=b2",
@@ -217,8 +216,8 @@ extension Setting {
             help: """
                 Where this node gets its data when it is cloned. With 'repository', it restores the newest \
                 backup from the backup repository, and copies from another member if the restore fails. With \
-                'auto', the node uses the backup only if the data is 1 GB or larger and the next backup is \
-                not overdue; otherwise it copies from a member. With 'repository' or 'auto', a standby also \
+                'auto', the node uses the backup only if the data is 1 GB or larger and no backup is \
+                overdue. Otherwise it copies from a member. With 'repository' or 'auto', a standby also \
                 fetches WAL from the backup repository if the primary has already removed that WAL. With \
                 'member', the node always copies from another member and does not use the repository.
                 """),
@@ -257,15 +256,15 @@ extension Setting {
         Setting(
             "state_directory", \.stateDirectory, .path, in: .node, change: .nodeRestart,
             help: """
-                The directory in which the agent stores its own state: its votes in leader elections (Raft), \
-                and its copy of the state that all members share. The directory must survive reboots. Never \
-                restore it from a backup.
+                The directory in which the agent stores its votes in leader elections (Raft) and its copy of \
+                the cluster's shared state. The directory must survive reboots. Never restore it from a \
+                backup.
                 """),
         Setting(
             "runtime_directory", \.runtimeDirectory, .socketDirectory, in: .node, change: .nodeRestart,
             help: """
-                The directory for Unix sockets, and for temporary files about the primary's lease that are \
-                valid only until the next boot. The directory should be on a tmpfs, such as /run.
+                The directory for Unix sockets and for the lease files. These files are valid only until the \
+                next boot. The directory should be on a tmpfs, such as /run.
                 """),
         Setting(
             "postgres_bin_directory", \.postgresBinDirectory, .path, in: .node, change: .nodeRestart,
@@ -314,8 +313,8 @@ extension Setting {
             "proxy_readonly_maximum_lag", \.proxyReadonlyMaximumLag, .size(0...(1 << 40)), in: .ports,
             change: .reload,
             help: """
-                The largest replication lag (WAL that is not yet replayed) that a standby may have and still \
-                get new sessions from proxy_readonly_port.
+                A standby gets no new sessions from proxy_readonly_port while its replication lag (WAL that \
+                is not yet replayed) exceeds this value.
                 """),
         Setting(
             "proxy_hold_time", \.proxyHoldTime, .duration(.zero...(.seconds(3600))), in: .ports,
@@ -441,8 +440,9 @@ extension Setting {
             help: """
                 How long hook_command may run before it is killed. Before a standby is promoted, the agent \
                 calls the hook with the argument 'before-promote' and waits for that call to finish. A slow \
-                hook can therefore delay a failover or switchover by up to this time. The promotion does not \
-                wait for any later call, and continues even if the hook fails or is killed.
+                hook can therefore delay a failover or switchover by up to this time. The promotion \
+                continues even if the hook fails or is killed. It does not wait for any later call of the \
+                hook.
                 """),
     ]
 }

@@ -68,12 +68,12 @@ public enum SettingsManual {
             ("heartbeat", timings.heartbeat, "how often the leader (normally the primary) renews the lease"),
             (
                 "demotion", timings.demoteMargin,
-                "a primary that can't renew its lease stops this long before it expires"
+                "if the lease is not renewed, the primary stops this long before the lease expires"
             ),
             ("kill", timings.killMargin, "matriarch-guard kills Postgres this long before the lease expires"),
             (
                 "promise", timings.promise,
-                "how long after a heartbeat a voter refuses to elect another leader"
+                "after each heartbeat, a voter refuses to elect another leader for this long"
             ),
             (
                 "round trip budget", timings.roundTripBudget,

@@ -25,7 +25,8 @@ public struct SourceAddress: Hashable, Sendable {
 
     init(_ text: String) throws(Refusal) {
         guard text.utf8.count <= 2000, var values = Conninfo(text)?.values else {
-            throw .bad("is not a connection string of at most 2000 bytes, such as 'host=db1 user=replicator'")
+            throw .bad(
+                "value must be a connection string such as 'host=db1 user=replicator' (at most 2000 bytes)")
         }
         func list(_ key: String) -> [String] {
             (values.removeValue(forKey: key) ?? "").split(separator: ",", omittingEmptySubsequences: false)
@@ -34,10 +35,12 @@ public struct SourceAddress: Hashable, Sendable {
         let (hosts, ports) = (list("host"), list("port").map { $0.isEmpty ? 5432 : Int($0) ?? 0 })
         guard hosts.count <= Self.mostHosts, !hosts.contains(where: { $0.isEmpty || $0.hasPrefix("/") })
         else {
-            throw .bad("must contain host= with 1 to \(Self.mostHosts) host names or IP addresses")
+            throw .bad(
+                "value must contain host= with 1 to \(Self.mostHosts) host names or IP addresses"
+            )
         }
         guard ports.count == 1 || ports.count == hosts.count, ports.allSatisfy((1...65535).contains) else {
-            throw .bad("must have one port for all hosts or one port for each host, from 1 to 65535")
+            throw .bad("value must have one port (1 to 65535) for all hosts, or one for each host")
         }
         (self.hosts, self.ports) = (hosts, hosts.indices.map { ports[min($0, ports.count - 1)] })
         user = values.removeValue(forKey: "user") ?? "postgres"
@@ -45,7 +48,7 @@ public struct SourceAddress: Hashable, Sendable {
         parameters = values.filter { !Self.ignored.contains($0.key) }
         guard parameters.keys.allSatisfy(Self.passed.contains) else {
             throw .bad(
-                "has an unsupported keyword; allowed: host, port, user, password, "
+                "value has an unsupported keyword; allowed: host, port, user, password, "
                     + Self.passed.joined(separator: ", "))
         }
     }

@@ -45,24 +45,24 @@ enum Tag {
         let name = name(of: tag)
         guard tag.contains("=") else {
             if words.contains(tag) { return }
-            if withValue.contains(tag) { throw .bad("has the tag '\(tag)' without a value; write \(tag)=…") }
+            if withValue.contains(tag) { throw .bad("the tag '\(tag)' needs a value; write \(tag)=…") }
             let hint = Nearest.suggestion(for: tag, among: words + withValue)
-            throw .bad("has the unknown tag '\(tag)'\(hint.isEmpty ? "." : hint) Allowed: \(allowed)")
+            throw .bad("unknown tag '\(tag)'\(hint.isEmpty ? "." : hint) Allowed: \(allowed)")
         }
         let value = value(of: tag)
         if words.contains(name), Boolean.read(value) == nil {
-            throw .bad("has the invalid tag '\(tag)'; write \(name), \(name)=true or \(name)=false")
+            throw .bad("invalid tag '\(tag)'; write \(name), \(name)=true or \(name)=false")
         }
         guard !name.isEmpty, !value.isEmpty else {
-            throw .bad("has the invalid tag '\(tag)'; write key=value")
+            throw .bad("invalid tag '\(tag)'; write key=value")
         }
         // Postgres counts the delay in milliseconds, in 32 bits.
         if name == "delay", !(1000...24 * 86_400_000).contains(delay(in: [tag])?.milliseconds ?? 0) {
             throw .bad(
-                "has the invalid tag '\(tag)'; the delay must be a duration such as 1h, from 1s to 24d")
+                "invalid tag '\(tag)'; the delay must be a duration such as 1h, from 1s to 24d")
         }
         if name == "priority", Int(value).map({ (0...1000).contains($0) }) != true {
-            throw .bad("has the invalid tag '\(tag)'; the priority must be a whole number from 0 to 1000")
+            throw .bad("invalid tag '\(tag)'; the priority must be a whole number from 0 to 1000")
         }
     }
 }

@@ -38,7 +38,7 @@ public enum ExtraOption {
     public static func read(_ text: String, isFromFile: Bool) throws(BackupError) -> BackupRepository.Option {
         guard let pair = text.wholeMatch(of: #/\s*(?:--)?([a-z][a-z0-9-]{0,63})\s*=\s*(.*?)\s*/#),
             !text.utf8.contains(where: { $0 < UInt8(ascii: " ") && $0 != UInt8(ascii: "\t") })
-        else { throw BackupError("must be KEY=VALUE, such as compress-type=lz4") }
+        else { throw BackupError("the option must be KEY=VALUE, such as compress-type=lz4") }
         let (name, value) = (Name.present(of: String(pair.1)), String(pair.2))
         if name.hasPrefix("no-") || name.hasPrefix("reset-") {
             throw BackupError(

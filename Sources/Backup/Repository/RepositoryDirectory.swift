@@ -49,7 +49,7 @@ struct RepositoryDirectory {
     }
 
     func make() throws(BackupError) {
-        if Files.exists(path), !Files.isDirectory(path) { throw BackupError("the path is not a directory") }
+        if Files.exists(path), !Files.isDirectory(path) { throw BackupError("\(path) is not a directory") }
         do {
             for part in chain where !Files.exists(part) { try Files.makeDirectory(part, mode: 0o750) }
         } catch {

@@ -136,7 +136,7 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
                 !repository.isDirectory
                 ? "the S3 endpoint must route all members to the same server"
                 : "share the directory between all data members, for example over NFS, or use S3"
-            throw BackupError("what this member sees is not the same repository as on the primary: \(advice)")
+            throw BackupError("this is not the same repository that the primary sees: \(advice)")
         }
         let file = "\(bench.directory)/\(SecureRandom.key().prefix(8)).trial"
         try Files.overwrite(file, Array(stanza.utf8))

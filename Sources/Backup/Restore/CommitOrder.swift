@@ -43,9 +43,9 @@ struct CommitOrder {
     var warning: String? {
         guard let further, let stop else { return nil }
         return
-            "the restore stopped early, at a transaction with the timestamp \(stop), because a primary's "
-            + "clock was wrong. Later transactions in the WAL are dated before the target, \(target), "
-            + "but were not restored. To include them, "
+            "the restore stopped early, at a transaction dated \(stop), because a primary's "
+            + "clock was wrong. Some transactions that follow it in the WAL are dated before the "
+            + "target, \(target), but were not restored. To include them, "
             + "restore again with --to-lsn \(beyond?.position ?? further)"
     }
 }

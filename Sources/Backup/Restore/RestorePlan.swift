@@ -49,7 +49,7 @@ public struct RestorePlan: Hashable, Sendable {
         throws(BackupError)
     {
         guard let latest = catalog.latestChoice else {
-            let why = catalog.gaps.last.map { "\($0)" } ?? "take one with matriarch backup create"
+            let why = catalog.gaps.last.map { "\($0)" } ?? "take a backup with `matriarch backup create`"
             throw BackupError("\(source.location) has no backup that can be restored: \(why)")
         }
         let chooser = Chooser(catalog: catalog, mark: source.mark, last: latest.span)
@@ -81,14 +81,14 @@ public struct RestorePlan: Hashable, Sendable {
             damage =
                 BackupRecord.text(ofBroken: nearest.label)
                 + (sound == nil
-                    ? ", and no earlier backup can be restored to the target"
+                    ? ", and no earlier backup can reach the restore target"
                     : ", so \(backup) is restored instead")
         }
         guard nearest.hasErrors else { return }
         damage =
             "backup \(nearest.label) holds damaged pages that fail their checksum"
             + (hasErrors
-                ? ", and these pages are restored as they are" : ", so \(backup) is restored instead")
+                ? ", so the restored data has the same damage" : ", so \(backup) is restored instead")
     }
 
     /// An estimate: replay adds WAL and may add data.

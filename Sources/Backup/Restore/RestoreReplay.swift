@@ -103,8 +103,8 @@ struct RestoreReplay {
         var order = CommitOrder(target: target, lastRestored: lastCommit ?? plan.consistentAt)
         do { try UnrestoredWAL(restore).read(into: &order, isWanted) } catch {
             return order.warning
-                ?? "could not check whether a wrong clock made the restore stop before its target "
-                + "time: \(error)"
+                ?? "could not verify that all transactions up to the target "
+                + "time were restored: \(error)"
         }
         return order.warning
     }

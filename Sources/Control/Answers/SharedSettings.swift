@@ -59,7 +59,7 @@ extension SettingsChange {
     {
         let name = key.trimmed.lowercased()
         guard seen.insert(name).inserted else {
-            throw SettingsRefusal(description: "\(name): is given twice")
+            throw SettingsRefusal(description: "\(name) is given twice")
         }
         guard let setting = Setting.named(name) else {
             guard name.wholeMatch(of: #/[a-z_][a-z0-9_]*(\.[a-z_][a-z0-9_]*)?/#) != nil else {

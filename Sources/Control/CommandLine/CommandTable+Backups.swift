@@ -39,10 +39,10 @@ extension CommandTable {
 
                 With --repository s3://… and no --s3-key-file, the S3 keys are taken from the environment
                 variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. S3 keys and pgBackRest options apply to
-                each repository that you name in the same command. If you name none, they apply to the first
-                of the cluster's repositories.
+                the repositories that you give in the same command, or else to the cluster's first repository.
 
-                Keep the passphrase outside the cluster too: nothing can be restored without it.
+                Keep a copy of the encryption passphrase outside the cluster: nothing can be restored without
+                it.
                 """,
             flags: repositoryFlags + [
                 CommandFlag(
@@ -58,7 +58,8 @@ extension CommandTable {
                 CommandFlag(
                     .at, "HH:MM",
                     help: "the time of day (UTC) for daily and weekly backups (initially any time)"),
-                CommandFlag(.keep, "DAYS", help: "how many days back a restore can go (initially 14)"),
+                CommandFlag(
+                    .keep, "DAYS", help: "the retention: how many days back you can restore (initially 14)"),
                 CommandFlag(
                     .archiveTimeout, "DURATION",
                     help: "the longest time that WAL may stay unarchived (initially 60s)"),
@@ -67,7 +68,7 @@ extension CommandTable {
                 CommandFlag(.dryRun, help: "test the repository and show what would be done"),
                 CommandFlag(
                     .yes,
-                    help: "proceed even if this replaces your archive_command or skips unreachable members"),
+                    help: "proceed even if your archive_command is replaced or members are unreachable"),
             ],
             place: .agent),
         CommandEntry(
@@ -97,10 +98,10 @@ extension CommandTable {
             id: .backupVerify, summary: "Test that the newest backup can be restored up to the present.",
             details: """
                 The primary reports its current WAL position and archives the WAL up to it. A standby with
-                enough free disk space then restores the newest backup next to its own data directory, replays
-                the WAL, and removes the restored files. The test fails if replay does not reach the primary's
-                position. The cluster also runs this test automatically, on the schedule that
-                `matriarch backup configure` sets.
+                enough free disk space then restores the newest backup into a temporary directory beside its
+                data directory. It replays the WAL and removes the restored files. The test fails if replay
+                does not reach the primary's position. The cluster also runs this test automatically, on the
+                schedule that `matriarch backup configure` sets.
 
                 The test continues if you interrupt the command. `matriarch backup list` shows its result.
                 """,
@@ -131,7 +132,7 @@ extension CommandTable {
                 CommandFlag(.latest, help: "restore up to the end of the archived WAL"),
                 CommandFlag(
                     .major, "N",
-                    help: "the PostgreSQL major version to restore, if backups of two versions match"),
+                    help: "the PostgreSQL major version to restore, if the target exists in two versions"),
                 CommandFlag(
                     .binDirectory, "DIR",
                     help: "the directory with the Postgres programs of the version to restore"),
@@ -139,7 +140,7 @@ extension CommandTable {
                 CommandFlag(.port, "N", help: "the copy's port on 127.0.0.1"),
                 CommandFlag(
                     .newCluster, help: "restore as the first member of a new cluster, instead of as a copy"),
-                from("first, or second if it is healthier"),
+                from("the first repository, or the second if that is healthier"),
                 CommandFlag(.dryRun, help: "only show what would be restored"),
                 neverAsked,
             ] + repositoryFlags,

@@ -4,11 +4,11 @@ extension CommandTable {
             id: .configShow, summary: "Show the cluster-wide settings.",
             details: """
                 The output has three parts. The first lists Matriarch's own cluster-wide settings, and the
-                second lists the Postgres settings that were set with `matriarch config set`. Members that use
-                a different value are shown next to the setting. The third part lists the Postgres settings
-                that Matriarch tunes automatically. It shows each value on this member, and where the value
-                comes from. --json omits the third part. To see all other Postgres settings, run `show all` in
-                psql.
+                second lists the Postgres settings that were set with `matriarch config set`. If a member uses
+                a different value, its name is shown next to the setting. The third part lists the Postgres
+                settings that Matriarch tunes automatically. It shows each value on this member, and where the
+                value comes from. --json omits the third part. To see all other Postgres settings, run `show
+                all` in psql.
                 """,
             isReadOnly: true, place: .agent, exits: queryExits),
         CommandEntry(

@@ -6,11 +6,11 @@ extension CommandTable {
                 A standby cluster replicates from a primary at another site, called its source. This command
                 stops that replication and promotes one member to primary.
 
-                First demote the source or shut it down cleanly. The command then checks three conditions, and
-                is refused if one is not met. The WAL that this cluster has received must end with the
-                source's shutdown. This cluster's leader must have monitored the source ever since. No host of
-                the source may still be accepting writes. The command prints the time of the shutdown. With
-                --force, it shows what will be lost and asks for confirmation.
+                First demote the source or shut it down cleanly. Then run this command. It is refused unless
+                three conditions are met. (1) This cluster has received the source's WAL up to its shutdown
+                checkpoint. (2) This cluster's leader has monitored the source since that shutdown. (3) No
+                host of the source accepts writes. The command prints the time of the shutdown. With --force,
+                it shows what will be lost and asks for confirmation.
 
                 You can also use this command to undo `matriarch cluster demote`, if the other site has not
                 been promoted.
@@ -23,17 +23,17 @@ extension CommandTable {
                 unasked,
             ], place: .leader),
         CommandEntry(
-            id: .clusterDemote, summary: "Stop writes, and become a standby cluster of another site.",
+            id: .clusterDemote, summary: "Stop writes, and make this cluster a standby of another site.",
             details: """
-                Makes this cluster replicate from another site, called its source. The source must be a
-                caught-up standby of this cluster, or must have been promoted already. The command logs in to
-                the source to check this. This cluster's primary then shuts down, and no member of this
-                cluster becomes primary again, even after a reboot. If there are warnings, the command asks
-                for confirmation when it runs on a terminal.
+                Makes this cluster replicate from another site, called its source. That site must either be a
+                caught-up standby of this cluster, or have been promoted already. The command logs in to the
+                source to check this. This cluster's primary then shuts down, and no member of this cluster
+                becomes primary again, even after a reboot. If there are warnings, the command asks for
+                confirmation when it runs on a terminal.
 
                 Next, run `matriarch cluster promote` at the source. This cluster then follows the source, and
                 keeps its own data directories, access rules and settings. Writes that the source never
-                received are discarded; up to 1 GB of their WAL is saved.
+                received are discarded from the database; a copy of their WAL (up to 1 GB) is saved.
 
                 If the cluster is already demoted, the command only changes how it logs in to the source.
                 """,
@@ -84,8 +84,8 @@ extension CommandTable {
                 Patroni, or the output of patronictl show-config. Each file may be up to 1 MB in size.
                 PATRONI_ environment variables are not read.
 
-                Run the command on each member, as root or postgres, because it reads the cluster's current
-                settings from patroni.dynamic.json in the data directory. If that file is missing, it uses the
+                Run the command on each member, as root or postgres. It reads the cluster's current settings
+                from patroni.dynamic.json in the data directory. If that file is missing, it uses the
                 bootstrap.dcs section of FILE.
                 """,
             operand: CommandOperand(.file),
@@ -98,8 +98,8 @@ extension CommandTable {
                 mentioned in a comment. The command changes nothing and never prints passwords. Each file may
                 be up to 1 MB in size.
 
-                Run the command on each member, as root or postgres, because it reads
-                synchronous_standby_names and primary_conninfo from Postgres' own configuration files.
+                Run the command on each member, as root or postgres. It reads synchronous_standby_names and
+                primary_conninfo from Postgres' own configuration files.
                 """,
             operand: CommandOperand(.file), isReadOnly: true, place: .program, exits: [.done, .refused]),
         CommandEntry(
@@ -112,8 +112,8 @@ extension CommandTable {
                 afterwards. To return to Matriarch, use `matriarch adopt`.
 
                 If matriarchd is not running on this node, the command converts only this node. A standby
-                remains a standby. If this node was the last primary, it is converted only if no other
-                member's agent answers.
+                remains a standby. If this node was the most recent primary, the command refuses to convert it
+                alone while another member's agent is reachable.
                 """,
             flags: [dryRun, unasked], place: .leader),
     ]
@@ -150,9 +150,9 @@ extension CommandTable {
         CommandEntry(
             id: .upgradeCancel, summary: "Cancel a major upgrade that is in progress.",
             details: """
-                Stops pg_upgrade, and returns when the old version accepts writes again. No writes are lost.
-                The command is refused once the cluster has switched to the new version; see
-                `matriarch upgrade rollback` for that case.
+                Stops pg_upgrade, and waits until the old version accepts writes again. No writes are lost.
+                The command is refused once the cluster has switched to the new version; see `matriarch
+                upgrade rollback` for that case.
                 """,
             place: .leader),
         CommandEntry(

@@ -41,9 +41,8 @@ extension CommandTable {
         CommandEntry(
             id: .accessCheck, summary: "Show which pg_hba.conf rule applies to a login.",
             details: """
-                Exits with 0 if the rules allow the client to attempt the login, and with 1 if they refuse it.
-                The command does not test a password. Line numbers refer to the output of
-                `matriarch access show`.
+                The exit code is 0 if the rules allow the connection, and 1 if they reject it. The command
+                does not test a password. Line numbers refer to the output of `matriarch access show`.
                 """,
             flags: [
                 CommandFlag(.user, "ROLE", help: "the role that logs in"),
@@ -83,14 +82,14 @@ extension CommandTable {
 
     static let rotation = [
         CommandEntry(
-            id: .secretRotate, summary: "Replace the cluster secret on the running cluster.",
+            id: .secretRotate, summary: "Replace the cluster secret without downtime.",
             details: """
                 Also replaces the agents' built-in certificate authority. Writes and open sessions are not
                 interrupted. Each agent writes the new secret to its cluster_secret_file.
 
-                A member that is unreachable gets the new secret when it returns. Until then, the old secret
-                remains valid for any node that uses that member's name. If the member will not return, remove
-                it with `matriarch member remove`.
+                A member that is unreachable gets the new secret when it returns. Until then, anyone who has
+                the old secret can still connect under that member's name. If the member will not return,
+                remove it with `matriarch member remove`.
                 """,
             flags: rotationFlags, place: .leader),
         CommandEntry(
