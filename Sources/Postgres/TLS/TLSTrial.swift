@@ -38,7 +38,8 @@ public struct TLSTrial: Hashable, Codable, Sendable {
         } catch { return error.description }
         if isOn {
             guard own.preventsReload else { return nil }
-            return "ssl_key_file has a passphrase, so Postgres could not reload a new certificate: set "
+            return "ssl_key_file has a passphrase, so Postgres would be unable to reload a new "
+                + "certificate. Set "
                 + "ssl_passphrase_command_supports_reload=on, or use a key without a passphrase"
         }
         return instance.replicationTLS == nil ? refusalWithoutAgents(own) : nil
@@ -48,8 +49,8 @@ public struct TLSTrial: Hashable, Codable, Sendable {
         guard own.isOn else {
             guard isNeededByRules else { return nil }
             return
-                "the access rules have hostssl lines, which need TLS: change them first (`matriarch access "
-                + "set`), or set ssl=on with ssl_cert_file and ssl_key_file"
+                "the access rules have hostssl lines, which need TLS. First change those lines with "
+                + "`matriarch access set`, or set ssl=on with ssl_cert_file and ssl_key_file"
         }
         do {
             if !own.hasOnlyPlaceholder { _ = try own.pair() }

@@ -23,8 +23,9 @@ package struct MemoryFit {
                 try override("shared_buffers", "\(machine.memoryMegabytes / 4)MB")
             }
             notes.append(
-                "shared_buffers = \(asked)MB does not fit into this machine's \(machine.memoryMegabytes) MB, "
-                    + "so the original server's values of \(Self.sized.joined(separator: ", ")) are not used")
+                "shared_buffers = \(asked)MB does not fit into this machine's "
+                    + "\(machine.memoryMegabytes) MB of memory, so the original server's values of "
+                    + "\(Self.sized.joined(separator: ", ")) are not used")
         }
         if try value(of: "huge_pages") == "on", let pages = DryStart.hugeMegabytes,
             try pages <= bufferMegabytes()

@@ -50,7 +50,7 @@ struct MissingFeatures {
             guard let error else { return nil }
             return Finding(
                 .alarm, "libraries",
-                "\(name) can't load a library that functions in \(databases.joined(separator: ", ")) need: "
+                "\(name) can't load a library needed by functions in \(databases.joined(separator: ", ")): "
                     + error,
                 remedy: "install the same version of the extension for \(name) on this member, or first "
                     + "update the extension to a version that \(name) has")
@@ -60,7 +60,7 @@ struct MissingFeatures {
     private func settings() throws -> [Finding] {
         try source.settings.filter { try value(of: $0.name) == nil }.map { setting, place in
             Finding(
-                .alarm, "settings", "\(name) has no setting \(setting), which \(place) sets",
+                .alarm, "settings", "\(name) has no setting \(setting), but it is set in \(place)",
                 remedy:
                     "remove the setting from that file, or, if it is a cluster-wide setting, run "
                     + "`matriarch config reset \(setting)`"
@@ -81,7 +81,7 @@ struct MissingFeatures {
                 guard error.state != nil else { throw error }
                 return Finding(
                     .alarm, "libraries",
-                    "\(name) can't load the \(setting) that \(place) sets: \(error.message)",
+                    "\(name) can't load the \(setting) set by \(place): \(error.message)",
                     remedy:
                         "install the library for \(name) on this member, or remove the library from that "
                         + "setting"
@@ -97,14 +97,15 @@ struct MissingFeatures {
         let text =
             "\(name) will start with \(setting) = \(limit), which is too low for the \(count) "
             + "subscriptions"
-        let raise = "raise \(setting) with `matriarch config set` after the upgrade, and restart Postgres"
+        let raise = "after the upgrade, raise \(setting) with `matriarch config set`, and restart Postgres"
         guard old.has(.upgradeKeepsLogicalReplication) else {
             return [Finding(.warning, "subscriptions", text, remedy: raise)]
         }
         let remedy =
-            "pg_upgrade refuses more than \(limit) subscriptions. For each subscription above this limit, "
-            + "stop writes on its publisher, let it catch up, and drop it. Then \(raise). Create "
-            + "the subscriptions again with copy_data = false, and only then resume the writes"
+            "pg_upgrade refuses more than \(limit) subscriptions. 1) For each extra subscription, stop "
+            + "writes on its publisher, let the subscription catch up, and drop it. 2) Then, \(raise). "
+            + "3) Create the dropped subscriptions again with copy_data = false. 4) Only then resume "
+            + "the writes"
         return [Finding(.alarm, "subscriptions", text, remedy: remedy)]
     }
 

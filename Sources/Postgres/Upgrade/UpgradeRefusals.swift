@@ -54,8 +54,8 @@ struct UpgradeRefusals {
             return try found(
                 "select slot_name from pg_replication_slots where slot_type = 'logical' and not active",
                 .warning, "slots",
-                "pg_upgrade fails if a logical slot has unconsumed changes when Postgres stops, and "
-                    + "these slots have no connected consumer",
+                "pg_upgrade fails if a logical slot has unconsumed changes when Postgres stops. These "
+                    + "slots have no connected consumer",
                 remedy: "connect the consumers of these slots; drop a slot only if its consumer is gone for "
                     + "good")
         }
@@ -65,16 +65,17 @@ struct UpgradeRefusals {
             "pg_upgrade does not preserve the progress of subscriptions when upgrading from a version "
                 + "before 17",
             remedy:
-                "stop the publishers' writes, and let the subscriptions catch up; after the upgrade, enable "
-                + "them and refresh their publications with copy_data = false; only then resume the "
-                + "writes")
+                "before the upgrade, stop writes on the publishers, and let the subscriptions catch up. "
+                + "After the upgrade, enable the subscriptions and refresh their publications with "
+                + "copy_data = false. Only then resume the writes")
         let slots = try found(
             "select slot_name from pg_replication_slots where slot_type = 'logical'",
             .warning, "slots",
             "pg_upgrade does not preserve logical slots when upgrading from a version before 17",
             remedy:
-                "stop the applications' writes, and let the consumers catch up; after the upgrade, create "
-                + "the slots again before writes resume, or the consumers miss changes")
+                "before the upgrade, stop the applications' writes, and let the consumers catch up. "
+                + "After the upgrade, create the slots again. Only then resume the writes, or the "
+                + "consumers will miss changes")
         return subscriptions + slots
     }
 

@@ -46,8 +46,8 @@ struct VersionChange {
         text:
             "Citus would lose its metadata. Citus needs extra steps on all its nodes before and after "
             + "pg_upgrade, and Matriarch does not run those steps",
-        remedy: "take the cluster out of Matriarch's control with `matriarch release`, upgrade it as the "
-            + "Citus manual describes, then adopt it again",
+        remedy: "first take the cluster out of Matriarch's control with `matriarch release`. Then "
+            + "upgrade it as the Citus manual describes, and adopt it again",
         question: "select extname from pg_extension where extname = 'citus'")
 
     private static let foreignStatistics = VersionChange(
@@ -85,14 +85,14 @@ struct VersionChange {
         scope: .server, applies: since(16), subject: "roles",
         text: "from PostgreSQL 16 on, CREATEROLE no longer lets these roles change the existing roles",
         remedy:
-            "after the upgrade, grant each of these roles the roles that it must manage, WITH ADMIN OPTION",
+            "after the upgrade, run GRANT … WITH ADMIN OPTION for each role that these roles must manage",
         question: "select rolname from pg_roles where rolcreaterole and not rolsuper")
 
     private static let searchPaths = VersionChange(
         scope: .database, applies: since(17), subject: "functions",
         text:
-            "from PostgreSQL 17 on, ANALYZE, REINDEX and REFRESH fail if a function of an index or "
-            + "materialized view uses names without a schema. Check these functions",
+            "from PostgreSQL 17 on, ANALYZE, REINDEX and REFRESH fail if an index or materialized view "
+            + "calls a function that uses unqualified names. Check these functions",
         remedy:
             "schema-qualify the names that these functions use, or set the function's search path "
             + "with ALTER FUNCTION … SET "

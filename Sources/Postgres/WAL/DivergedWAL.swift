@@ -111,7 +111,7 @@ struct DivergedWAL {
     ) -> String {
         let cut = kept.count < count ? "; the rest exceeded the size limit" : ""
         return """
-            WAL that \(member) has and the history of cluster \(cluster) has not: transactions that were lost
+            WAL of \(member) that is not in the history of cluster \(cluster): transactions that were lost
             in a failover, or that were never acknowledged to a client.
 
             member    \(member)

@@ -32,7 +32,7 @@ struct OrphanedWAL {
             users.isEmpty
             ? "a former data directory. Before you start Postgres on that data directory, make its "
                 + "pg_wal a link to \(kept). If you no longer need that data, delete both directories"
-            : "\(users.joined(separator: ", ")), whose pg_wal was linked to this new location"
+            : "\(users.joined(separator: ", ")), whose pg_wal now links to this new location"
         return "\(kept) now holds the WAL of \(owner)"
     }
 

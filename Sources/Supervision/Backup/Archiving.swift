@@ -121,8 +121,7 @@ extension Node {
     mutating func recordLostHold() {
         record(
             .archiveHoldLost, .alarm,
-            "\(me) has removed its copy of WAL that is not archived yet, because "
-                + "max_slot_wal_keep_size was exceeded. "
-                + "The archive will have a gap if the primary is lost now")
+            "\(me) exceeded max_slot_wal_keep_size, and removed WAL that the primary has not archived "
+                + "yet. The archive will have a gap if the primary is lost now")
     }
 }

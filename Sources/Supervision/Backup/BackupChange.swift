@@ -33,7 +33,9 @@ extension Node {
             return refusal(of: policy.repository, as: .first, document) ?? olderAgentRefusal(document)
         case .second(let repository?):
             guard document.backup != nil else {
-                return .refused("a second backup repository needs a first one, and the cluster has none")
+                return .refused(
+                    "a second backup repository can't be added, because the cluster has no "
+                        + "first repository")
             }
             let older = document.members.first { member in
                 member.kind == .data && report(of: member.id).map { $0.report.isProven == nil } == true

@@ -58,7 +58,7 @@ public struct BackupRecord: Hashable, Codable, Sendable {
     public static let (mostForeign, longestSkip) = (32, Timeline(1000))
 
     public static func text(ofForeign timelines: [Timeline]) -> String {
-        "a copy of the cluster has archived timeline "
+        "a copy of the cluster (such as a restored backup) has archived timeline "
             + "\(timelines.map(String.init).joined(separator: ", ")) into the repository. This "
             + "cluster's promotions and restores will not use the copy's timelines. Start copies of "
             + "the cluster with archive_mode = off"

@@ -154,8 +154,8 @@ extension Node {
         }
         let why = barred.isEmpty ? "" : " (\(barred.joined(separator: "; ")))"
         return
-            "no member that answered has valid data and may be promoted\(why). Bring back a suitable "
-            + "member; \(Node.wayOut)"
+            "every member that answered lacks valid data or may not be promoted\(why). Bring back a "
+            + "suitable member; \(Node.wayOut)"
     }
 
     /// Decides between two members at the same position: the higher priority wins, else this member, which
@@ -225,15 +225,15 @@ extension Node {
         let lastAnswered = last.map(promotion.isKnown) ?? true
         if !heard, !lastAnswered, override == nil, now - promotion.startedAt < settings.coldStartWait {
             return
-                "the last primary \(last?.name ?? "") has not answered since the cluster started: "
-                + "waiting for it for up to cold_start_wait before another member is promoted"
+                "the last primary \(last?.name ?? "") has not answered since the cluster started. "
+                + "Waiting for it (at most cold_start_wait) before another member is promoted"
         }
         // This machine may be an old snapshot, and the others hear it only after its original's silence.
         if formerAddress != nil, peers.openBeacon == nil, !postgres.wasPrimary, override == nil,
             now - promotion.startedAt < silenceBeforeMove * 2 + settings.coldStartWait
         {
-            return "\(me) has a new address, so its data may be an old snapshot: waiting for the other "
-                + "members, which may have more WAL"
+            return "\(me) has a new address, so it may have been restored from an old snapshot. Waiting "
+                + "for the other members, which may have more WAL"
         }
         let grace = raft.timings.freezeGrace
         if now - since < grace {

@@ -52,11 +52,15 @@ extension Node {
         if record.peerAddress != settings.member.peerAddress, !isOnlyVoter, !relocation.isAgreed(by: me) {
             let isPort = record.address == settings.member.address
             let places = [record, settings.member].map { isPort ? "port \($0.peerPort)" : $0.address }
-            let text = "the cluster knows it at \(places[0]), but it is now at \(places[1])"
+            let text =
+                "the cluster knows it at its old address (\(places[0])), and has not yet "
+                + "accepted its new address (\(places[1]))"
             return Reason(.temporary, text)
         }
         if rollback.isRolledBack { return "it was restored to an older state" }
-        if duplicates.original != nil { return "its machine is a copy of another member's machine" }
+        if duplicates.original != nil {
+            return "its machine is a duplicate of a member, such as a cloned VM"
+        }
         if fence.report == nil { return Reason(.temporary, "the guard does not answer") }
         if let unusable = postgres.report?.unusable { return "\(unusable)" }
         if postgres.report?.isTorn == true, !mustInstall, !mayCloneAsLeader {
@@ -103,7 +107,7 @@ extension Node {
         }
         guard raft.isBootWaiting else { return nil }
         return Reason(
-            .bootWait, "it has just started and waits for any lease that it granted before to expire")
+            .bootWait, "it has just started, and must wait until any earlier lease has expired")
     }
 
     /// How many voters are known to be readier, or else fresher. Voters at the same position are ordered by

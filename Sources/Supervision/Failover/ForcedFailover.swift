@@ -97,7 +97,9 @@ extension Node {
             return .refused(isAllowed ? reason : "\(reason): \(way)")
         }
         if writesAsPrimary {
-            let reason = "\(me) is primary: no failover has to be forced; use `matriarch switchover`"
+            let reason =
+                "\(me) is primary, so no failover is needed. To change the primary, use "
+                + "`matriarch switchover`"
             return .refused(reason)
         }
         if isPaused {

@@ -223,12 +223,11 @@ extension Node {
         if !gone.isEmpty {
             lines += [
                 "\(names(gone)) may still be running, cut off from this node. A primary among those "
-                    + "members accepts "
-                    + "writes until its lease expires, or for as long as it reaches a majority of "
+                    + "members accepts writes until its lease expires. It can renew the lease as long "
+                    + "as it reaches a majority of "
                     + "\(names(document.voters.all))",
-                "a member that comes back rejoins as a new member. Up to "
-                    + "\(Divergence.keptBytes.byteSize) of the WAL that only this member has is saved "
-                    + "in <data_directory>.diverged/",
+                "a member that comes back rejoins as a new member. Its diverged WAL (up to "
+                    + "\(Divergence.keptBytes.byteSize)) is saved in <data_directory>.diverged/",
             ]
         }
         return lines

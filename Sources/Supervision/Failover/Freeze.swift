@@ -55,7 +55,8 @@ extension Rule {
 
     static let raiseSettings = Rule(
         name: "raise-settings",
-        why: "WAL replay has paused because settings are lower than on the primary. A restart raises them.",
+        why: "WAL replay has paused because some settings are lower than on the primary. Postgres is "
+            + "restarted to raise them.",
         applies: { $0.mustRaiseSettings },
         action: { .order(.stop(bound: $0.settings.stopTimeout)) })
 

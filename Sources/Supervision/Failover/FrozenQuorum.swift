@@ -16,7 +16,7 @@ extension Node {
             guard here.count < syncSet.frozenNeeded else { continue }
             let away = syncSet.members.filter { !here.contains($0) }.map { absence($0, promotion) }
             let members = syncSet.members.map(\.name).joined(separator: ", ")
-            return "no member is promoted, because an acknowledged write could be lost: "
+            return "no member is promoted, because an acknowledged write could be lost. At least "
                 + "\(syncSet.frozenNeeded) of \(members) must answer; "
                 + "missing: \(away.joined(separator: ", ")). Bring the missing members back; \(Node.wayOut)"
         }

@@ -52,8 +52,8 @@ extension Node {
         let end = document.pause?.milliseconds.map { " for \($0 / 1000) s" } ?? ""
         let text =
             isPaused
-            ? "the cluster is paused\(end): no member will be promoted, but a primary that loses its "
-                + "majority is still stopped (fencing stays on)"
+            ? "the cluster is paused\(end): no member will be promoted. Fencing stays on: a primary "
+                + "that can't reach a majority of the voters is still stopped"
             : "the cluster is no longer paused"
         record(isPaused ? .paused : .resumed, .warning, text)
     }
@@ -80,7 +80,7 @@ extension Node {
             verdict: .accepted,
             lines: [
                 "automatic failover and automatic changes of the voters are off",
-                "a primary that loses its majority still stops when its lease expires",
+                "a primary that can't reach a majority of the voters still stops when its lease expires",
             ])
     }
 

@@ -46,7 +46,9 @@ extension Rule {
         action: { .kill("this member's term as leader (\($0.armedEpoch ?? 0)) ended during the promotion") })
 
     static let leaseEnding = Rule(
-        name: "lease-ending", why: "A primary that has lost its majority must stop before its lease expires.",
+        name: "lease-ending",
+        why: "A primary that can't reach a majority of the voters must stop "
+            + "before its lease expires.",
         applies: { node in
             guard node.isAlive, let due = node.demotionDue, node.hasLedHere,
                 node.jobs.foreground?.order.kind != .stop
@@ -96,10 +98,10 @@ extension Rule {
 
     static let killUnarmed = Rule(
         name: "kill-unarmed",
-        why: "Postgres is killed if it runs as primary without fencing by matriarch-guard, to prevent two "
-            + "primaries.",
+        why: "To prevent two primaries, Postgres is killed if it runs as primary while matriarch-guard "
+            + "enforces no lease.",
         applies: { $0.isAlive && $0.armedEpoch == nil && $0.postgres.state == .primary },
-        action: { _ in .kill("it runs as primary, but without fencing by matriarch-guard") })
+        action: { _ in .kill("it runs as primary, but matriarch-guard is not enforcing a lease for it") })
 
     static let arm = Rule(
         name: "arm",

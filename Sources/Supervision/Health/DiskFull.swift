@@ -59,7 +59,7 @@ extension Rule {
 
     static let awaitDisk = Rule(
         name: "await-disk",
-        why: "Postgres is not started on a disk that is full or hangs: it would fail again.",
+        why: "Postgres is not started while its disk is full or hung, because it would fail again.",
         applies: { node in
             node.postgres.state == .stopped && node.hasUsableData && !node.isLeader
                 && node.startObstacle != nil
@@ -86,7 +86,7 @@ extension Node {
         }
         let free = health.report?.walFreeBytes ?? 0
         let least = (health.report?.walSegmentBytes ?? 0) * HealthReport.leastSegments
-        return "\(free.byteSize) are free on its WAL disk; Postgres is not started until "
+        return "only \(free.byteSize) are free on its WAL disk; Postgres is not started until "
             + "\(least.byteSize) are free"
     }
 

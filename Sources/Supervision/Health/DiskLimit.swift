@@ -35,8 +35,8 @@ extension Rule {
     static let limitWrites = Rule(
         name: "limit-writes",
         why:
-            "A full disk would stop Postgres on every member, so applications may only read while a disk is "
-            + "nearly full.",
+            "While a disk is nearly full, applications' writes are refused: a full disk would stop "
+            + "Postgres on every member.",
         applies: { $0.writesAsPrimary && $0.wantedFullDisk != $0.document?.fullDisk },
         action: { node in
             guard var document = node.document else { return .wait(nil) }

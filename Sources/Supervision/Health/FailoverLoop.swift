@@ -59,9 +59,9 @@ extension Node {
         }
         let what = primaryFault.kind == PrimaryFault.Kind.hang.rawValue ? "hung" : "crashed"
         return
-            "Postgres \(what) on \(primaryFault.count) primaries in a row, so \(me) stays primary instead "
-            + "of failing over again. Find the cause in the server log. `matriarch switchover` "
-            + "still works"
+            "Postgres \(what) on \(primaryFault.count) primaries in a row, so there is no further "
+            + "failover and \(me) stays primary. Find the cause in the server log. `matriarch "
+            + "switchover` still works"
     }
 
     /// Called before each decision.

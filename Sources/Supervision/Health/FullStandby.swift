@@ -33,7 +33,7 @@ struct FullStandby: Sendable {
 extension Rule {
     static let cloneFullDisk = Rule(
         name: "clone-full-disk",
-        why: "A standby that can't run on its full disk is cloned again once the primary's data would fit.",
+        why: "A standby whose disk is full is cloned again when the primary's data fits on that disk.",
         applies: { $0.asksToCloneForRoom && $0.isNextToClone },
         action: {
             .giveUp(

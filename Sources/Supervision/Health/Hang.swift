@@ -12,7 +12,8 @@ extension Rule {
 
     static let halfStopped = Rule(
         name: "half-stopped",
-        why: "A shutdown begun outside the agent may wait for clients for ever, so the agent completes it.",
+        why: "A shutdown that the agent did not start may wait forever for clients to disconnect, so "
+            + "the agent completes it.",
         applies: { node in
             node.isHalfStopped && node.hang == nil && node.jobs.foreground == nil
                 && !node.switchover.isRunning

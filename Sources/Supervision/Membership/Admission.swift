@@ -64,9 +64,8 @@ extension Node {
             document.upgrade.map({ !isKnown && theirs != $0.from && theirs != $0.to }) ?? true
         {
             return
-                "it has PostgreSQL \(theirs), this cluster runs \(ours): install "
-                + "postgresql-\(ours) on that node, and set postgres_bin_directory if a newer "
-                + "version is also installed"
+                "it has PostgreSQL \(theirs), but this cluster runs \(ours). Install postgresql-\(ours) "
+                + "on that node. If a newer version is also installed, set postgres_bin_directory"
         }
         if request.knowsSecurity != true, !isKnown {
             return "its matriarchd is too old: install Matriarch \(settings.agentVersion) on that node"
@@ -109,9 +108,9 @@ extension Node {
         guard joining.kind == .data, let capacity = postgres.report?.standbyCapacity,
             members.count(where: { $0.kind == .data }) > capacity
         else { return nil }
-        return "Postgres on \(me) has replication slots and walsenders for only \(capacity) standbys: "
-            + "raise max_replication_slots and max_wal_senders with `matriarch config set`, then "
-            + "`matriarch restart --rolling`"
+        return "Postgres on \(me) has replication slots and walsenders for only \(capacity) standbys. "
+            + "First raise max_replication_slots and max_wal_senders with `matriarch config set`. Then "
+            + "run `matriarch restart --rolling`"
     }
 
     /// Why a member's record may not be changed to `described` now; nil when it may.
@@ -131,8 +130,9 @@ extension Node {
         if known.address != described.address, let heard = report(of: known.id), isReachable(known.id),
             heard.nonce != nil, heard.nonce != sender.nonce
         {
-            return "\(known.id) still answers at \(known.address) (\(heard.report.state.rawValue)). If the "
-                + "joining node is a copy of that machine, give the copy its own node_name and an "
+            return "\(known.id) still answers at \(known.address) (\(heard.report.state.rawValue)). If "
+                + "the joining node is a duplicate of that machine (a cloned virtual machine), give it "
+                + "its own node_name and an "
                 + "empty state_directory"
         }
         return nil

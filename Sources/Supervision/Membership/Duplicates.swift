@@ -7,12 +7,15 @@ public import Consensus
 extension Rule {
     static let duplicateMachine = Rule(
         name: "duplicate-machine",
-        why: "This machine is a copy of a member that was still running, so it stays out of the "
-            + "cluster and does not run Postgres.",
+        why: "This machine is a duplicate (such as a cloned VM) of a running member, so it can't join "
+            + "and runs no Postgres.",
         remedy: Node.ownRemedy,
         applies: { $0.duplicates.original != nil },
         action: { node in
-            if node.isAlive { return .kill("this machine is a copy of another member") }
+            if node.isAlive {
+                return .kill(
+                    "this machine is a duplicate of a member, such as a cloned VM")
+            }
             return node.isStopping ? node.farewell : .wait(node.duplicateReason)
         })
 }
@@ -29,12 +32,13 @@ extension Node {
     }
 
     fileprivate static let duplicateRemedy =
-        "switch off the copy. To turn the copy into a separate cluster, follow the manual's page "
-        + "on snapshots. To make it a new member, give it another node_name and an empty state_directory"
+        "switch off the copy (the duplicate machine). To use it as a separate cluster instead, follow "
+        + "the manual's page on snapshots. To use it as a new member, give it another node_name and "
+        + "an empty state_directory"
     fileprivate static let ownRemedy =
         duplicateRemedy
-        + ". If this machine is the original, it may have commits that the other machine lacks: "
-        + "switch off the other machine, and run `matriarch quorum force` on this one"
+        + ". If this machine is the original, it may have commits that the other machine lacks. In that "
+        + "case, first switch off the other machine. Then run `matriarch quorum force` on this one"
     /// The links to the addresses on record are open by then, and a copy has found its original.
     private static let (dialTime, searchTime) = (Duration.seconds(2), Duration.seconds(10))
     /// A refused machine speaks at least every five seconds, so its alarm ends this long after its last word.
@@ -183,16 +187,17 @@ extension Node {
         guard let original = duplicates.original, let seen = duplicates.originalSeenAt,
             now - seen < Node.alarmTime
         else { return nil }
-        return "this machine is a copy of \(me), which answered at \(original.host) a moment ago. To "
-            + "keep this machine instead, switch off the other machine permanently, and repeat the "
-            + "command after \(Node.alarmTime.wholeSeconds) s"
+        return "this machine is a copy of \(me)'s machine, which answered at \(original.host) a moment "
+            + "ago. To keep this machine instead, first switch off the other machine permanently. Then "
+            + "wait \(Node.alarmTime.wholeSeconds) s, and repeat the command"
     }
 
     // MARK: what operators see
 
     fileprivate var duplicateReason: String? {
         duplicates.original.map {
-            "this machine is a copy of \(me): another machine with the same identity has answered at "
+            "this machine is a copy of \(me)'s machine (such as a cloned virtual machine): another "
+                + "machine with the same identity has answered at "
                 + "\($0.host)"
         }
     }
@@ -222,7 +227,7 @@ extension Node {
     private func alarm(for suspect: DuplicateWatch.Suspect) -> Problem {
         let text =
             "\(me) refuses the machine at \(suspect.address), because that machine is a copy of member "
-            + "\(suspect.sender.member)"
+            + "\(suspect.sender.member)'s machine (such as a cloned virtual machine)"
         return .alarm(
             .duplicateMachine, of: me.name, part: suspect.address, text, remedy: Node.duplicateRemedy)
     }
@@ -232,8 +237,8 @@ extension Node {
             .duplicateMachine, of: me.name, part: address,
             "\(me) has moved to a new address, but another machine with its identity still answers at the "
                 + "old address \(address)",
-            remedy: "both machines may accept writes: choose one to keep, save the rows written on the "
-                + "other, and switch the other off"
+            remedy: "both machines may be accepting writes. First choose the machine to keep. Then save "
+                + "the rows written on the other machine, and switch it off"
         )
     }
 }

@@ -156,14 +156,16 @@ extension Node {
             let others = document.voters.current.filter { $0 != me }.map(\.name)
             if view.hasZones, document.isSpread(document.voters.current) {
                 return .refused(
-                    "the zone of \(member) would have so many voters that losing it would stop writes. "
+                    "the zone of \(member) would have too many voters: an outage of that zone would "
+                        + "stop writes. "
                         + "First demote a voter in that zone with `matriarch member demote-voter NODE`")
             }
             return .refused(
-                "\(document.voters.current.count + 1) voters would tolerate no more failures than "
-                    + "\(document.voters.current.count) do. First demote "
-                    + "\(others.joined(separator: " or ")) with `matriarch member demote-voter NODE`, "
-                    + "or add one more member")
+                "the number of voters must be odd, and \(member) would make it "
+                    + "\(document.voters.current.count + 1). To give \(member) another member's vote, "
+                    + "first demote "
+                    + "\(others.joined(separator: " or ")) with `matriarch member demote-voter NODE`. "
+                    + "To get more voters, add one more member")
         }
         self.record(.voteGiven, .notice, "\(member) is being made a voter at an operator's request")
         drive(.propose(next))
