@@ -7,5 +7,9 @@ public func invariant(
     _ holds: @autoclosure () -> Bool, _ why: @autoclosure () -> String,
     file: StaticString = #fileID, line: UInt = #line
 ) {
-    if !holds() { fatalError("internal error: \(why())", file: file, line: line) }
+    if !holds() {
+        fatalError(
+            "internal error (please report it; restarting is "
+                + "safe): \(why())", file: file, line: line)
+    }
 }

@@ -149,7 +149,7 @@ import Testing
         report.reason = "found 1 of the 3 founders"
         let findings = report.findings
         #expect(findings.map(\.severity) == [.alarm])
-        #expect(findings[0].text.contains("no cluster yet") && findings[0].text.contains("1 of the 3"))
+        #expect(findings[0].text.contains("not in a cluster yet") && findings[0].text.contains("1 of the 3"))
         #expect(findings[0].remedy?.contains("explain") == false)
     }
 

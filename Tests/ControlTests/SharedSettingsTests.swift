@@ -42,7 +42,7 @@ struct SharedSettingsTests {
         ("app.tenant.id=1", "'app.tenant.id' is not a valid setting name"),
         // Lines of a file that was written on Windows.
         ("work_mem=1MB\r\njit=off", "work_mem: the value has a line break"),
-        ("lease_duration=5", "lease_duration = '5': has no unit"),
+        ("lease_duration=5", "lease_duration = '5': the value has no unit"),
         ("lease_duration=0s", "lease_duration = '0s': "),
         ("primary_region=ams", "primary_region: to change this setting, run `matriarch region move REGION`"),
         (
@@ -77,10 +77,10 @@ struct SharedSettingsTests {
     }
 
     @Test func nothingIsGivenTwice() {
-        #expect(throws: SettingsRefusal(description: "work_mem: is given twice")) {
+        #expect(throws: SettingsRefusal(description: "work_mem is given twice")) {
             try SettingsChange(setting: ["work_mem=1MB", "WORK_MEM=2MB"])
         }
-        #expect(throws: SettingsRefusal(description: "lease_duration: is given twice")) {
+        #expect(throws: SettingsRefusal(description: "lease_duration is given twice")) {
             try SettingsChange(setting: ["lease_duration=2s", "lease_duration=3s"])
         }
     }

@@ -88,7 +88,9 @@ import Testing
             let asked = try log.next(limit)
             let refused = try served.curl("/lsn")
             #expect(refused.status == 503)
-            #expect(refused.body == "\(limit) requests are waiting already: try again\n")
+            #expect(
+                refused.body == "\(limit) LSN requests are already waiting, which is the limit: try "
+                    + "again\n")
             #expect(try served.curl("/replica").status == 200)
             // Its place is free once it is answered, though nobody hears that.
             clients.removeFirst()

@@ -21,7 +21,7 @@ import Testing
 
     @Test(arguments: [
         ("name: a\nb:\n\tc: SECRET", "/p:3:1: this is not YAML"), ("a: 'SECRET\n", "begins in line 1"),
-        ("name: *SECRET", "/p:1:7: YAML reads"), ("name: !SECRET", "does not support this tag"),
+        ("name: *SECRET", "/p:1:7: this value begins with *"), ("name: !SECRET", "Patroni does not support"),
         ("a: &a [*a]", "no anchor"), ("name: {{ host }}", "template"),
         ("name: a\n---\nb: 1", "/p:2:1: a second"),
         ("a: {<<: 1}", "<< must be"), ("name: a\nb: \u{1}", "/p:2:4:"), ("# nothing", "it is empty"),
@@ -38,7 +38,7 @@ import Testing
         let chain = (1...40).map { "a\($0): &a\($0) [*a\($0 - 1)]\n" }.joined()
         #expect(said("a0: &a0 x\n" + chain).contains("32 levels deep"))
         let doubling = (1...20).map { "a\($0): &a\($0) [*a\($0 - 1), *a\($0 - 1)]\n" }.joined()
-        #expect(said("a0: &a0 x\n" + doubling).contains("aliases written out"))
+        #expect(said("a0: &a0 x\n" + doubling).contains("aliases are expanded"))
     }
 
     @Test(arguments: ["patroni.yml", "repmgr.conf"])

@@ -99,7 +99,7 @@ struct CuttingTests {
         try waitUntil("a new client is held") { try proxy.state().held == 1 }
         #expect(try talks(old))
         #expect(try old.client.receiveToEnd() == [])
-        #expect(try proxy.state().holdReason?.contains("epoch 1") == true)
+        #expect(try proxy.state().holdReason?.contains("term 1") == true)
         #expect(late.isQuiet(milliseconds: 0))
         // Heard again: the one that waited goes on.
         try proxy.route(backend)

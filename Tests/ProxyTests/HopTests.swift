@@ -153,10 +153,10 @@ struct HopTests {
         #expect(try refusal(through: last.address).contains("is not accepting new clients"))
         let third = try Backend()
         try last.order(.directive(Hops.route(backend, proxy: third.address, member: "pg3")))
-        #expect(try refusal(through: last.address).contains("proxy expects (epoch 1)"))
+        #expect(try refusal(through: last.address).contains("proxy expects (term 1)"))
         #expect(third.isQuiet(milliseconds: 0))
         try last.order(.directive(Hops.route(backend, proxy: nil, epoch: 2)))
-        #expect(try refusal(through: last.address).contains("proxy expects (epoch 1)"))
+        #expect(try refusal(through: last.address).contains("proxy expects (term 1)"))
         try last.order(.hop(Hops.settings("pg3", backend)))
         #expect(try refusal(through: last.address).contains("is meant for pg2, but this node is pg3"))
     }

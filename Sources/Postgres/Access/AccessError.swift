@@ -18,7 +18,7 @@ public struct AccessError: Error, Hashable, Codable, Sendable, CustomStringConve
     }
 
     public var description: String {
-        let name = file ?? (isOfIdent ? "the user name maps" : "the rules")
+        let name = file ?? (isOfIdent ? "the user name maps" : "the access rules")
         return name + (line.map { ", line \($0)" } ?? "") + ": " + reason
     }
 }

@@ -85,7 +85,7 @@ extension Session {
         else {
             return decline(
                 "its Postgres is not the writable primary that the forwarding proxy expects "
-                    + "(epoch \(arrival.epoch))")
+                    + "(term \(arrival.epoch))")
         }
         // During a drain the first proxy brings only what may be a cancel, and sessions that it has parked.
         guard !route.validUntil.isPast || worker.keeper.isHolding else {

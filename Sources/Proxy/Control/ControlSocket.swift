@@ -211,10 +211,12 @@ final class ControlSocket {
         case .stale(let highest):
             Log.info(
                 "ignored an outdated route from the agent: the proxy already knows of a newer "
-                    + "primary (higher epoch)",
+                    + "primary (of a later term)",
                 [("epoch", "\(directive.target?.epoch ?? 0)"), ("seen", "\(highest)")])
             send(
-                .ignored("the route is outdated: the proxy has already seen the newer epoch \(highest)"),
+                .ignored(
+                    "the route is outdated: the proxy has already seen a primary of the later term "
+                        + "\(highest)"),
                 to: fd)
         case .accepted:
             if before.target != directive.target { Self.log(directive) }

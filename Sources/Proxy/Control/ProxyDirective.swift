@@ -14,7 +14,7 @@ public struct ProxyTarget: Hashable, Sendable {
         self.address = address
     }
 
-    var name: String { isStandby ? "standby at \(address)" : "primary of epoch \(epoch) at \(address)" }
+    var name: String { isStandby ? "standby at \(address)" : "primary at \(address) (term \(epoch))" }
 }
 
 /// Where sessions go, and for how long that may be believed without hearing from the agent again.

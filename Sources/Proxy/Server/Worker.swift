@@ -171,7 +171,7 @@ final class Worker: @unchecked Sendable {
             if let target = session.target, target != directive.target, session.leaveTarget() { count += 1 }
         }
         if count > 0 {
-            let destination = directive.target.map { "\($0.address) epoch \($0.epoch)" } ?? "nowhere"
+            let destination = directive.target.map { "\($0.address) term \($0.epoch)" } ?? "nowhere"
             Log.notice(
                 "sessions terminated: the primary changed", [("count", "\(count)"), ("now", destination)])
         }
@@ -190,7 +190,7 @@ final class Worker: @unchecked Sendable {
         guard case .route(let route) = directive else { return }
         if !route.cutAt.isPast { return armCut() }
         let why =
-            "the agent has not confirmed in time that the primary (epoch \(route.target.epoch)) is "
+            "the agent has not confirmed in time that the primary (term \(route.target.epoch)) is "
             + "still the primary"
         apply(.hold(reason: why))
     }

@@ -28,7 +28,7 @@ extension Node {
         }
         let region = region ?? document.primaryRegion
         if isPaused {
-            let reason = "the cluster is paused: no member is promoted before you run `matriarch resume`"
+            let reason = "the cluster is paused: no member is promoted until you run `matriarch resume`"
             return .refused(reason)
         }
         if let reason = switchoverBlocked(document) { return .tryAgain(reason) }

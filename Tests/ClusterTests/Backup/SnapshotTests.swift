@@ -64,7 +64,7 @@ extension RealPostgres {
             let early = try story.copy(story.primary, to: node, withState: false, as: "early")
             try story.expectRefusal(early, on: node, "points to files that the data directory")
             try repoint(early)
-            try story.expectRefusal(early, on: node, "the copy's WAL creates the tablespace \(space)")
+            try story.expectRefusal(early, on: node, "would create a tablespace in \(space)")
 
             try story.run("checkpoint")
             let late = try story.copy(story.primary, to: node, withState: false)

@@ -123,7 +123,9 @@ extension RealPostgres {
             try #require(verdict.status == 1 && verdict.error.contains("damaged pages"), "\(verdict)")
             try awaitAlarm(on: primary, cluster)
             #expect(try primary.log().contains("event=backup-damaged") && primary.shows("backup_damaged", 1))
-            #expect(try stage.withCopy(on: primary, ["--latest"]) { _, _ in }.error.contains("as they are"))
+            #expect(
+                try stage.withCopy(on: primary, ["--latest"]) { _, _ in }.error.contains(
+                    "has the same damage"))
 
             try Files.overwrite(primary.dataDirectory + path, at: 0, with: whole)
             let sound = try #require(try backUp(onDay: 0).last)

@@ -105,7 +105,7 @@ extension RealPostgres {
                 try stranger.pretendPostgres(major: other)
                 try stranger.returnPower()
                 try cluster.until("the stranger says which version is wanted") {
-                    stranger.log().contains("it has PostgreSQL \(other), this cluster runs \(major)")
+                    stranger.log().contains("it has PostgreSQL \(other), but this cluster runs \(major)")
                 }
                 #expect(try cluster.primary().view().members.count == cluster.nodes.count)
                 try stranger.losePower()

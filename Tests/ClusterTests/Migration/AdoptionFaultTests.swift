@@ -95,7 +95,7 @@ extension RealPostgres {
             try stranger.node.configure(["http_port": "5599"])
             let hasChecksums = try stranger.shell("pg_controldata").contains(#/checksum version: +1/#)
             let report = try stranger.handOver()
-            #expect(report.lines.contains { $0.contains("it is cloned, not rewound") } != hasChecksums)
+            #expect(report.lines.contains { $0.contains("it is cloned from scratch") } != hasChecksums)
             try cluster.until("the agent names the other system", within: Arena.timeout) {
                 stranger.node.log().contains("belongs to another system")
             }

@@ -36,7 +36,7 @@ extension RealPostgres {
                     try cluster.until(.counted(2), within: Arena.timeout)
                 }
                 try cluster.until("the proxy has counted its session") {
-                    try proxy.order("events").output.contains("through the proxy on \(proxy.name), 1 moved")
+                    try proxy.order("events").output.contains("through the proxy on \(proxy.name): 1 moved")
                 }
                 // A witness would get the vote that is free now.
                 let demoted = cluster.others(than: try cluster.primary())[0]

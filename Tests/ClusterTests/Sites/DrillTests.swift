@@ -88,7 +88,7 @@ extension RealPostgres {
                     try first.nodes[0].command("events").output.contains("the standby cluster was promoted"))
                 #expect(try !first.nodes[0].command("doctor").output.contains("on this member only"))
                 #expect(
-                    try second.nodes[0].command("explain").output.contains("no member is promoted before"))
+                    try second.nodes[0].command("explain").output.contains("no member is promoted until"))
                 writer.stop()
                 #expect(try writer.count > 0 && writer.lost(readingFrom: entrances[0]).isEmpty)
                 #expect(try SteadyLoad.booksBalance(at: entrances[0]))

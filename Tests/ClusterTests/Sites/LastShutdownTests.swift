@@ -36,7 +36,7 @@ extension RealPostgres {
                 try source.stop()
             }
             let refusal = try node.command("cluster", "promote")
-            try #require(refusal.status == 1 && refusal.error.contains("may have run after"), "\(refusal)")
+            try #require(refusal.status == 1 && refusal.error.contains("may have been started"), "\(refusal)")
 
             try source.start()
             try run("alter role site password 'old'")
@@ -112,7 +112,7 @@ extension RealPostgres {
             try first.nodes[0].value("create table later ()")
             try first.nodes[0].stop()
             let refusal = try second.nodes[0].command("cluster", "promote")
-            #expect(refusal.status == 1 && refusal.error.contains("may have run after"), "\(refusal)")
+            #expect(refusal.status == 1 && refusal.error.contains("may have been started"), "\(refusal)")
             for each in [first, second] { try each.destroy() }
         }
 

@@ -118,7 +118,7 @@ extension RealPostgres {
             try preload("auto_explain, adminpack")
             expect(
                 try dryRun(on: node), 1, "can't load the session_preload_libraries", "postgresql.auto.conf:",
-                "the role shop in the database postgres sets", #"could not access file "adminpack""#)
+                "set by the role shop in the database postgres", #"could not access file "adminpack""#)
 
             try preload("auto_explain, hstore")
             try session.run("alter role all set app.key = 'hidden'")

@@ -56,7 +56,7 @@ import Testing
     }
 
     @Test(arguments: [
-        ("host all all .example.com md5", "write whole host names"),
+        ("host all all .example.com md5", "Write full host names"),
         ("host all all 10.0.0.1 md5", "write 10.0.0.1/32"),
         ("host all all 10.0.0.0/33 md5", "invalid address"),
         ("host all all 10.0.0.0 255.0.255.0 md5", "not contiguous"),
