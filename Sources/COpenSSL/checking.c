@@ -90,15 +90,12 @@ static SSL *begin_tls(int socket) {
 }
 
 // After an orderly end before the startup packet Postgres logs nothing.
-// TLS 1.3 hides that a record is an alert. A proxy would take so short a first record for a cancel, and hold back the
-// replies of all sessions (TLSOpening.swift). So the alert is padded to the length of a login.
-static void end_tls(SSL *channel) {
-    enum { LOGIN_BYTES = 100 };
-    char rest;
-    if (channel) SSL_set_block_padding(channel, LOGIN_BYTES);
-    if (channel && SSL_shutdown(channel) == 0) SSL_read(channel, &rest, 1);
+// Returns how many bytes the other side has sent before its own end.
+static int end_tls(SSL *channel, char *last_words, int room) {
+    int count = channel && SSL_shutdown(channel) == 0 ? SSL_read(channel, last_words, room) : 0;
     SSL_free(channel);
     ERR_clear_error();
+    return count;
 }
 
 int certificate_is_served(int socket, const char *certificate, const char *authorities) {
@@ -109,20 +106,26 @@ int certificate_is_served(int socket, const char *certificate, const char *autho
     X509 *shown = channel ? SSL_get0_peer_certificate(channel) : NULL;
     int is_served = wanted && shown && X509_cmp(wanted, shown) == 0 && asks_for(channel, authorities);
     X509_free(wanted), BIO_free(source);
-    end_tls(channel);
+    char ignored;
+    end_tls(channel, &ignored, 1);
     return is_served;
 }
 
-// Postgres without TLS and a proxy that refuses both answer 'N'. When the client then sends no more, Postgres closes in
-// silence, and the proxy sends its ErrorResponse: 'E', four bytes of length, and fields that each end in a zero.
-static int is_refused(int socket, char *reason, size_t reason_bytes) {
-    char error[512] = {0};
-    shutdown(socket, SHUT_WR);
-    ssize_t count = recv(socket, error, sizeof error - 1, MSG_WAITALL);
+enum { ERROR_BYTES = 1024 };
+
+// When a client leaves before its login, Postgres closes in silence. A proxy that has no server for the client sends its
+// ErrorResponse instead: 'E', four bytes of length, and fields that each end in a zero.
+static int is_refusal(const char *error, ssize_t count, char *reason, size_t reason_bytes) {
     if (count <= 0 || error[0] != 'E') return 0;
     for (ssize_t place = 5; place < count; place += (ssize_t)strlen(error + place) + 1)
         if (error[place] == 'M') snprintf(reason, reason_bytes, "%s", error + place + 1);
     return 1;
+}
+
+static int is_refused(int socket, char *reason, size_t reason_bytes) {
+    char error[ERROR_BYTES] = {0};
+    shutdown(socket, SHUT_WR);
+    return is_refusal(error, recv(socket, error, sizeof error - 1, MSG_WAITALL), reason, reason_bytes);
 }
 
 enum certificate_handshake certificate_shake_hands(int socket, char *reason, size_t reason_bytes) {
@@ -135,13 +138,14 @@ enum certificate_handshake certificate_shake_hands(int socket, char *reason, siz
     const char *why = "";
     if (!channel) {
         // A timeout, or a server that has ended, says nothing of its TLS.
-        int is_refusal = ERR_GET_LIB(ERR_peek_error()) == ERR_LIB_SSL &&
+        int has_failed = ERR_GET_LIB(ERR_peek_error()) == ERR_LIB_SSL &&
                          ERR_GET_REASON(ERR_peek_error()) != SSL_R_UNEXPECTED_EOF_WHILE_READING;
-        outcome = is_refusal ? HANDSHAKE_FAILED : HANDSHAKE_SILENCE, why = ERR_reason_error_string(ERR_peek_error());
+        outcome = has_failed ? HANDSHAKE_FAILED : HANDSHAKE_SILENCE, why = ERR_reason_error_string(ERR_peek_error());
     }
     X509 *shown = channel ? SSL_get0_peer_certificate(channel) : NULL;
     if (shown && (why = fault_of_dates(shown))) outcome = HANDSHAKE_OUT_OF_DATE;
     snprintf(reason, reason_bytes, "%s", why ? why : "OpenSSL gives no reason");
-    end_tls(channel);
-    return outcome;
+    char error[ERROR_BYTES] = {0};
+    int count = end_tls(channel, error, sizeof error - 1);
+    return is_refusal(error, count, reason, reason_bytes) ? HANDSHAKE_REFUSED : outcome;
 }

@@ -13,8 +13,6 @@
 struct tls_keys {
     EVP_PKEY *all[MOST_KEYS];
     int count;
-    // Presents the certificates that a server has shown last.
-    SSL_CTX *context;
 };
 
 // What the call that runs on this thread reads from and writes to. So an idle leg owns no buffer.
@@ -91,12 +89,10 @@ void tls_keys_add(tls_keys *keys, const uint8_t *text, size_t bytes) {
 
 void tls_keys_free(tls_keys *keys) {
     for (int index = 0; index < keys->count; index++) openssl.EVP_PKEY_free(keys->all[index]);
-    openssl.SSL_CTX_free(keys->context);
     free(keys);
 }
 
-static EVP_PKEY *key_of(const tls_keys *keys, const SSL *server) {
-    X509 *certificate = tls_is_established(server) ? openssl.SSL_get0_peer_certificate(server) : NULL;
+static EVP_PKEY *key_of(const tls_keys *keys, const X509 *certificate) {
     EVP_PKEY *shown = certificate ? openssl.X509_get0_pubkey(certificate) : NULL, *found = NULL;
     for (int index = 0; shown && !found && index < keys->count; index++)
         if (openssl.EVP_PKEY_eq(shown, keys->all[index]) == 1) found = keys->all[index];
@@ -104,37 +100,91 @@ static EVP_PKEY *key_of(const tls_keys *keys, const SSL *server) {
     return found;
 }
 
-bool tls_keys_know(const tls_keys *keys, const tls_leg *server) { return key_of(keys, server) != NULL; }
+// Only a complete handshake proves that the server has the certificate's key.
+static X509 *proven_certificate(const SSL *server) {
+    return tls_is_established(server) ? openssl.SSL_get0_peer_certificate(server) : NULL;
+}
 
-tls_leg *tls_connect(void) {
+bool tls_keys_know(const tls_keys *keys, const tls_leg *server) {
+    return key_of(keys, proven_certificate(server)) != NULL;
+}
+
+static void prepare_once(void) {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     pthread_once(&once, prepare);
+}
+
+tls_leg *tls_connect(void) {
+    prepare_once();
     SSL *leg = new_leg(connecting);
     if (leg) openssl.SSL_set_connect_state(leg);
     return leg;
 }
 
-static SSL_CTX *presenting(const SSL *server, EVP_PKEY *key) {
-    SSL_CTX *context = new_context();
-    const OPENSSL_STACK *chain = (const OPENSSL_STACK *)openssl.SSL_get_peer_cert_chain(server);
-    bool done = context && openssl.SSL_CTX_use_certificate(context, openssl.SSL_get0_peer_certificate(server)) &&
-                openssl.SSL_CTX_use_PrivateKey(context, key);
-    for (int index = 1; done && index < openssl.OPENSSL_sk_num(chain); index++)
-        done = openssl.SSL_CTX_ctrl(context, SSL_CTRL_CHAIN_CERT, 1, openssl.OPENSSL_sk_value(chain, index)) == 1;
-    if (done) return context;
-    return openssl.SSL_CTX_free(context), openssl.ERR_clear_error(), NULL;
+// The client's list has a length byte before each name.
+static int select_protocol(SSL *leg, const uint8_t **chosen, uint8_t *length, const uint8_t *list, unsigned bytes,
+                           void *unused) {
+    static const char name[] = "postgresql";
+    (void)leg, (void)unused;
+    for (unsigned place = 0; place < bytes && list[place] < bytes - place; place += list[place] + 1u) {
+        if (list[place] != sizeof name - 1 || memcmp(list + place + 1, name, list[place]) != 0) continue;
+        *chosen = list + place + 1, *length = list[place];
+        return SSL_TLSEXT_ERR_OK;
+    }
+    return SSL_TLSEXT_ERR_NOACK;
 }
 
-tls_leg *tls_accept(tls_keys *keys, const tls_leg *server) {
-    EVP_PKEY *key = key_of(keys, server);
-    if (key == NULL) return NULL;
-    X509 *shown = openssl.SSL_get0_peer_certificate(server);
-    if (!keys->context || openssl.X509_cmp(openssl.SSL_CTX_get0_certificate(keys->context), shown) != 0) {
-        openssl.SSL_CTX_free(keys->context);
-        keys->context = presenting(server, key);
+static SSL_CTX *discard(SSL_CTX *context) { return openssl.SSL_CTX_free(context), openssl.ERR_clear_error(), NULL; }
+
+static SSL_CTX *presenting(const tls_keys *keys, X509 *certificate) {
+    EVP_PKEY *key = key_of(keys, certificate);
+    SSL_CTX *context = key ? new_context() : NULL;
+    if (!context || !openssl.SSL_CTX_use_certificate(context, certificate) ||
+        !openssl.SSL_CTX_use_PrivateKey(context, key))
+        return discard(context);
+    openssl.SSL_CTX_set_alpn_select_cb(context, select_protocol, NULL);
+    return context;
+}
+
+static SSL_CTX *add_to_chain(SSL_CTX *context, void *certificate) {
+    return openssl.SSL_CTX_ctrl(context, SSL_CTRL_CHAIN_CERT, 1, certificate) == 1 ? context : discard(context);
+}
+
+tls_identity *tls_identity_of(const tls_keys *keys, const tls_leg *server) {
+    SSL_CTX *context = presenting(keys, proven_certificate(server));
+    const OPENSSL_STACK *chain = (const OPENSSL_STACK *)openssl.SSL_get_peer_cert_chain(server);
+    for (int index = 1; context && index < openssl.OPENSSL_sk_num(chain); index++)
+        context = add_to_chain(context, openssl.OPENSSL_sk_value(chain, index));
+    return context;
+}
+
+tls_identity *tls_identity_read(const tls_keys *keys, const char *text, size_t bytes) {
+    BIO *source = openssl.BIO_new_mem_buf(text, (int)bytes);
+    X509 *certificate = source ? openssl.PEM_read_bio_X509(source, NULL, NULL, "") : NULL;
+    SSL_CTX *context = presenting(keys, certificate);
+    openssl.X509_free(certificate);
+    while (context && (certificate = openssl.PEM_read_bio_X509(source, NULL, NULL, ""))) {
+        context = add_to_chain(context, certificate);
+        openssl.X509_free(certificate);
     }
-    SSL *leg = new_leg(keys->context);
-    if (leg) openssl.SSL_set_accept_state(leg);
+    openssl.BIO_free(source);
+    openssl.ERR_clear_error();
+    return context;
+}
+
+bool tls_identity_is_of(const tls_identity *identity, const tls_leg *server) {
+    X509 *shown = proven_certificate(server);
+    return shown && openssl.X509_cmp(openssl.SSL_CTX_get0_certificate(identity), shown) == 0;
+}
+
+void tls_identity_free(tls_identity *identity) { openssl.SSL_CTX_free(identity); }
+
+tls_leg *tls_accept(tls_identity *identity, bool allows_older) {
+    prepare_once();
+    SSL *leg = new_leg(identity);
+    if (leg == NULL) return NULL;
+    if (allows_older) openssl.SSL_ctrl(leg, SSL_CTRL_SET_MIN_PROTO_VERSION, TLS1_2_VERSION, NULL);
+    openssl.SSL_set_accept_state(leg);
     return leg;
 }
 
@@ -142,8 +192,14 @@ void tls_free(tls_leg *leg) { openssl.SSL_free(leg); }
 
 bool tls_is_established(const tls_leg *leg) { return openssl.SSL_is_init_finished(leg); }
 
-size_t tls_binding(const tls_leg *server, uint8_t *binding) {
-    X509 *certificate = openssl.SSL_get0_peer_certificate(server);
+bool tls_has_protocol(const tls_leg *leg) {
+    const uint8_t *name;
+    unsigned length = 0;
+    openssl.SSL_get0_alpn_selected(leg, &name, &length);
+    return length > 0;
+}
+
+static size_t binding_of(X509 *certificate, uint8_t *binding) {
     int hash = NID_undef;
     unsigned count = 0;
     if (certificate && openssl.X509_get_signature_info(certificate, &hash, NULL, NULL, NULL)) {
@@ -153,6 +209,14 @@ size_t tls_binding(const tls_leg *server, uint8_t *binding) {
     }
     openssl.ERR_clear_error();
     return count;
+}
+
+size_t tls_binding(const tls_leg *server, uint8_t *binding) {
+    return binding_of(openssl.SSL_get0_peer_certificate(server), binding);
+}
+
+size_t tls_identity_binding(const tls_identity *identity, uint8_t *binding) {
+    return binding_of(openssl.SSL_CTX_get0_certificate(identity), binding);
 }
 
 enum tls_outcome tls_decrypt(tls_leg *leg, const uint8_t *bytes, size_t count, tls_output *plain, tls_output *answer) {

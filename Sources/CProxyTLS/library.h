@@ -17,7 +17,8 @@
     X(SSL_CTX_use_certificate) X(SSL_CTX_use_PrivateKey) X(SSL_free) X(SSL_get0_peer_certificate) X(SSL_get_error) \
     X(SSL_get_peer_cert_chain) X(SSL_is_init_finished) X(SSL_new) X(SSL_read) X(SSL_set_accept_state) \
     X(SSL_set_bio) X(SSL_set_connect_state) X(SSL_shutdown) X(SSL_write) X(TLS_method) X(X509_cmp) X(X509_digest) \
-    X(X509_get0_pubkey) X(X509_get_signature_info)
+    X(X509_get0_pubkey) X(X509_get_signature_info) X(X509_free) X(PEM_read_bio_X509) X(SSL_ctrl) \
+    X(SSL_CTX_set_alpn_select_cb) X(SSL_get0_alpn_selected)
 
 #define DECLARE(name) __typeof__(name) *name;
 extern struct library { FUNCTIONS(DECLARE) } openssl;

@@ -23,6 +23,7 @@ public struct Configuration: Hashable, Sendable {
     public var tlsNames: [String] = []
     public var tuning = TuningMode.auto
     public var proxySessions = SessionMode.close
+    public var proxyTLS = ProxyTLSMode.terminate
     /// In per cent; nil is off.
     public var diskReadOnlyAt: Int? = 95
 
@@ -158,6 +159,10 @@ public enum TuningMode: String, Hashable, CaseIterable, Sendable {
 
 public enum LeaseExpiry: String, Hashable, CaseIterable, Sendable {
     case suspend, stop
+}
+
+public enum ProxyTLSMode: String, Hashable, CaseIterable, Sendable {
+    case terminate, passthrough
 }
 
 public enum SessionMode: String, Hashable, CaseIterable, Sendable {

@@ -111,6 +111,16 @@ extension Setting {
                 points below the limit.
                 """),
         Setting(
+            "proxy_tls", \.proxyTLS, .choice, in: .cluster, change: .shared, since: "0.6",
+            help: """
+                What the proxy does with the TLS connections of clients. With 'terminate', the proxy \
+                decrypts each connection and opens its own TLS connection to Postgres. It can then tell a \
+                cancel request from a login, so a cancel affects only the session that it is for. With \
+                'passthrough', the proxy relays the encrypted bytes, unless proxy_sessions is 'keep'. That \
+                takes less CPU time, but one client's cancel request can delay other sessions. A change \
+                applies to new connections. A cluster that was created before release 0.6 has 'passthrough'.
+                """),
+        Setting(
             "proxy_sessions", \.proxySessions, .choice, in: .cluster, change: .shared, since: "0.4",
             help: """
                 What happens to client sessions on proxy_port during a planned change of the primary. With \

@@ -10,18 +10,13 @@ struct CancelTests {
     /// In `Packet.cancel`.
     private static let process: Int32 = 7
 
-    /// A session, and where the server sees it come from.
+    /// A session whose TLS passes through, and where the server sees it come from.
     private struct Talk {
         let client: Wire
         let server: Wire
 
         init(_ proxy: RunningProxy, _ backend: Backend) throws {
-            client = try proxy.connect()
-            try client.send(Packet.startup())
-            server = try backend.accept()
-            _ = try server.receive(Packet.startup().count)
-            try server.send([9])
-            _ = try client.receive(1)
+            (client, server) = try proxy.openEncryptedSession(to: backend)
         }
 
         var origin: SocketAddress? { Sockets.peerAddress(server.fd) }
@@ -108,12 +103,8 @@ struct CancelTests {
         let near = try RunningProxy()
         let far = try RunningProxy(host: "127.77.0.20", port: near.port)
         for proxy in [near, far] { try proxy.route(backend) }
-        let client = try Wire.connect(host: "127.77.0.20", port: near.port)
-        try client.send(Packet.startup())
-        let server = try backend.accept()
-        _ = try server.receive(Packet.startup().count)
-        try server.send([9])
-        _ = try client.receive(1)
+        let (client, server) = try far.openEncryptedSession(to: backend, host: "127.77.0.20")
+        defer { client.close() }
         let origin = Sockets.peerAddress(server.fd)
         for isThere in [true, false] {
             let asking = try near.connect()
@@ -135,13 +126,13 @@ struct CancelTests {
     @Test func aWordIsBelievedAgainWhenNoCancelCanBeFeltAnyMore() {
         var cancelHold = CancelHold(epoch: 1, underWay: 1)
         cancelHold.readAt = Instant(nanoseconds: 100)
-        #expect(!cancelHold.isOver)
+        #expect(!cancelHold.isOver(after: nil))
         (cancelHold.underWay, cancelHold.believedFrom) = (0, Instant(nanoseconds: 200))
-        #expect(!cancelHold.isOver)
+        #expect(!cancelHold.isOver(after: nil))
         cancelHold.readAt = Instant(nanoseconds: 201)
-        #expect(cancelHold.isOver)
+        #expect(cancelHold.isOver(after: nil))
         cancelHold.underWay = 1
-        #expect(!cancelHold.isOver)
+        #expect(!cancelHold.isOver(after: nil))
     }
 }
 
@@ -150,6 +141,7 @@ struct CancelTests {
 struct CancelledCommitTests {
     private let postgres: RealPostgres
     private let proxy: RunningProxy
+    private static let waiting = "select pid from pg_stat_activity where wait_event = 'SyncRep'"
 
     init() throws {
         postgres = try RealPostgres()
@@ -168,13 +160,8 @@ struct CancelledCommitTests {
         // With this setting Postgres does not even warn.
         let text = "set client_min_messages = error; insert into t values (1)"
         let psql = try postgres.start("psql", postgres.psqlArguments(text, proxy.port))
-        let waiting = "select pid, client_port from pg_stat_activity where wait_event = 'SyncRep'"
-        try waitUntil("it waits") { try !postgres.psql(waiting).isEmpty }
-        let row = try postgres.psql(waiting).split(whereSeparator: { "|\n".contains($0) })
-        let process = try #require(Int32(row[0]))
+        try waitUntil("it waits") { try !postgres.psql(Self.waiting).isEmpty }
         try psql.signal(SIGINT)
-        try proxy.answer(
-            clientOf: process, SocketAddress(host: "127.0.0.1", port: try #require(UInt16(row[1]))))
         return psql
     }
 
@@ -183,7 +170,16 @@ struct CancelledCommitTests {
         let psql = try cancelledCommit()
         try waitUntil("Postgres gave up waiting") { try postgres.psql("select count(*) from t") == "1\n" }
         #expect(psql.wait(until: .after(.seconds(20))) == .status(2))
-        #expect(psql.captured(.error).contains("server closed the connection unexpectedly"))
+        #expect(psql.captured(.error).contains(Refusal.unreplicated.message))
+    }
+
+    @Test func aCommitThatAnotherSessionCancelsIsNotReportedAsDoneEither() throws {
+        let psql = try postgres.start("psql", postgres.psqlArguments("insert into t values (1)", proxy.port))
+        try waitUntil("it is cancelled") {
+            try postgres.psql("select pg_cancel_backend(pid) from (\(Self.waiting)) waiting") == "t\n"
+        }
+        #expect(psql.wait(until: .after(.seconds(20))) == .status(2))
+        #expect(psql.captured(.error).contains(Refusal.unreplicated.message))
     }
 
     @Test func aCancelledCommitIsReportedOnceItIsCopied() throws {

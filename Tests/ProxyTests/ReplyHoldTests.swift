@@ -18,16 +18,16 @@ struct ReplyHoldTests {
         try far.route(address: backend.address, peers: [])
     }
 
-    private func session(_ proxy: RunningProxy, _ first: [UInt8] = Packet.startup()) throws -> (
-        client: Wire, server: Wire
-    ) {
-        let client = try proxy.connect()
-        try client.send(first)
+    private func session(_ proxy: RunningProxy) throws -> (client: Wire, server: Wire) {
+        try proxy.openEncryptedSession(to: backend)
+    }
+
+    /// A connection through `near` that has got as far as the end of its handshake.
+    private func handshake() throws -> (client: Wire, server: Wire) {
+        let client = try near.connect()
+        try client.send(TLSRecords.handshake)
         let server = try backend.accept()
-        #expect(try server.receive(first.count) == first)
-        if first == TLSRecords.handshake { return (client, server) }
-        try server.send([9])
-        #expect(try client.receive(1) == [9])
+        #expect(try server.receive(TLSRecords.handshake.count) == TLSRecords.handshake)
         return (client, server)
     }
 
@@ -42,7 +42,7 @@ struct ReplyHoldTests {
 
     /// A connection through `near` whose first packet has reached the server under a hold.
     private func delivered() throws -> (client: Wire, server: Wire) {
-        let opening = try session(near, TLSRecords.handshake)
+        let opening = try handshake()
         try opening.client.send(Self.ambiguous)
         #expect(opening.server.isQuiet(milliseconds: 50))
         try answer(near, .mark, .marked(5, hosts: ["127.0.0.1"]))
@@ -146,7 +146,7 @@ struct ReplyHoldTests {
         let peer = try Backend()
         try near.route(address: backend.address, peers: [peer.address])
         for isInTime in [false, true] {
-            let opening = try session(near, TLSRecords.handshake)
+            let opening = try handshake()
             try opening.client.send(Self.ambiguous)
             try answer(near, .mark, .marked(5, hosts: ["127.0.0.1"]))
             let request = try peer.accept()
@@ -172,7 +172,7 @@ struct ReplyHoldTests {
     @Test func besideAProxyThatCannotHoldACancelWaitsUntilCommitsAreReplicated() throws {
         let old = try Backend()
         try near.route(address: backend.address, peers: [old.address])
-        let opening = try session(near, TLSRecords.handshake)
+        let opening = try handshake()
         try opening.client.send(Self.ambiguous)
         try answer(near, .mark, .marked(5, hosts: []))
         let asked = try old.accept()

@@ -86,6 +86,37 @@ final class RunningProxy {
         return (id, question)
     }
 
+    func questionIfAny() throws -> (id: UInt64, ProxyQuestion)? {
+        ahead != nil || !isQuiet(milliseconds: 0) ? try question() : nil
+    }
+
+    /// Returns when the main loop and all workers have done what was posted to them before.
+    func settle() throws {
+        let asking = try Wire.connect(path: ProxyServer.socketPath(directory.path))
+        for _ in 0..<2 {
+            try asking.send(Array(Message.askClients(from: 0).text.utf8))
+            _ = try asking.receiveText()
+        }
+    }
+
+    /// Opens a session whose TLS passes through, so that the proxy can't read it.
+    func openEncryptedSession(to backend: Backend, host: String = "127.0.0.1") throws -> (
+        client: Wire, server: Wire
+    ) {
+        let (client, login) = (
+            try Wire.connect(host: host, port: port), TLSRecords.handshake + TLSRecords.data(90)
+        )
+        try client.send(login)
+        let server = try backend.accept()
+        while server.isQuiet(milliseconds: 5) {
+            if let (id, _) = try questionIfAny() { try answer(id, .stalled(false)) }
+        }
+        _ = try server.receive(login.count)
+        try server.send(TLSRecords.data(400))
+        _ = try client.receive(405)
+        return (client, server)
+    }
+
     func answer(_ id: UInt64, _ answer: ProxyAnswer) throws {
         try say(Message.answer(id: id, answer).text)
     }
@@ -107,8 +138,7 @@ final class RunningProxy {
 
     /// What the agent of a primary says whose commits are copied, and whose client `process` is `client`.
     func answerIfAsked(clientOf process: Int32, _ client: SocketAddress) throws {
-        guard ahead != nil || !isQuiet(milliseconds: 0) else { return }
-        let (id, question) = try question()
+        guard let (id, question) = try questionIfAny() else { return }
         switch question.subject {
         case .client(let asked): try answer(id, .client(asked == process ? client : nil))
         case .alone: try answer(id, .alone(false))

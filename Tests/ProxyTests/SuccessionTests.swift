@@ -127,7 +127,8 @@ struct SuccessionTests {
         (other.peer, other.arrival) = (target.address, Arrival(node: "pg1", epoch: 3))
         other.server = .init(
             fd: 7, target: target, serverAddress: target.address, toServer: pipe,
-            cancelHold: CancelHold(epoch: 3, underWay: 1, believedFrom: Instant(nanoseconds: 88)))
+            cancelHold: CancelHold(
+                epoch: 3, underWay: 1, believedFrom: Instant(nanoseconds: 88), lastBatch: nil))
         var upgradeState = UpgradeState()
         (upgradeState.lock, upgradeState.control.listener, upgradeState.control.agent) = (3, 4, 8)
         _ = upgradeState.control.book.welcome(session: 2, cluster: "main")

@@ -31,6 +31,8 @@ struct TLSOpeningTests {
         let cases: [Case] = [
             ("Finished", Self.new(69), .handshake), ("no certificate", Self.new(25, 53), .handshake),
             ("login", Self.new(69, 90), .likelyLogin), ("3.0", Self.new(69, 33), .cancel),
+            ("an orderly close", Self.new(69, 19), .handshake),
+            ("3.0 in pieces", Self.new(69, 19, 30, 18), .cancel),
             ("3.2", Self.new(69, 61), .possibleCancel),
             ("3.2 in halves", Self.new(69, 39, 39), .possibleCancel),
             ("second hello, login", retry + TLSRecords.data(69, 90), .likelyLogin),

@@ -56,7 +56,7 @@ import Testing
     ) {
         let turns = [first, answer, second, secondAnswer].map(Self.messages)
         for transcript in transcripts(turns[0], turns[1], turns[2], turns[3]) {
-            #expect(transcript.isIdle == isIdle && !transcript.isConfused)
+            #expect(transcript.flow.isIdle == isIdle && !transcript.flow.isConfused)
         }
     }
 
@@ -155,10 +155,10 @@ import Testing
     @Test func aSessionFromRelease04IsNotKnownWellEnoughToMove() throws {
         var payload = UpgradeState.Payload()
         let old = "startup=\(payload.load([0, 0, 0, 9, 0, 3, 0, 0, 0])) client_frame=0,0,0 server_frame=0,0,0"
-        let first = try #require(KeptRecord(Fields(old + " unanswered=0 status=73"), payload))
+        let first = try #require(FollowedRecord(Fields(old + " unanswered=0 status=73"), payload))
         let text = first.pairs(&payload).map { "\($0)=\($1)" }.joined(separator: " ")
-        #expect(first.transcript.hasUnreadPast)
-        #expect(KeptRecord(Fields(text), payload)?.transcript.hasUnreadPast == true)
+        #expect(first.kept?.transcript.hasUnreadPast == true)
+        #expect(FollowedRecord(Fields(text), payload)?.kept?.transcript.hasUnreadPast == true)
     }
 
     @Test func aNameMayBeAParameter() {
@@ -190,7 +190,7 @@ import Testing
 
     @Test func anImpossibleLengthEndsAllKnowledge() {
         for transcript in transcripts([UInt8(ascii: "Q"), 0, 0, 0, 3] + Self.messages("S")) {
-            #expect(transcript.isConfused && !transcript.isIdle)
+            #expect(transcript.flow.isConfused && !transcript.flow.isIdle)
         }
     }
 

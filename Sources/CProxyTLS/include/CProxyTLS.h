@@ -32,6 +32,8 @@ bool tls_prove_again(const uint8_t *stored_key, const uint8_t *first, size_t fir
 typedef struct ssl_st tls_leg;
 // The private keys that the servers may have. Used by one thread.
 typedef struct tls_keys tls_keys;
+// A certificate with its chain and its key. Any thread may use it.
+typedef struct ssl_ctx_st tls_identity;
 
 typedef struct {
     uint8_t *start;
@@ -47,12 +49,23 @@ void tls_keys_free(tls_keys *keys);
 // Whether the server behind this leg has proved that it has one of the keys.
 bool tls_keys_know(const tls_keys *keys, const tls_leg *server);
 
+// The very certificates that a server has shown. NULL without the server's key.
+tls_identity *tls_identity_of(const tls_keys *keys, const tls_leg *server);
+// The certificates of a text in PEM form. NULL without the key of the first.
+tls_identity *tls_identity_read(const tls_keys *keys, const char *text, size_t bytes);
+bool tls_identity_is_of(const tls_identity *identity, const tls_leg *server);
+// As tls_binding, for the identity's certificate.
+size_t tls_identity_binding(const tls_identity *identity, uint8_t *binding);
+void tls_identity_free(tls_identity *identity);
+
 // A leg to a server. Its first tls_decrypt, of nothing, begins the handshake.
 tls_leg *tls_connect(void);
-// A leg to a client, which presents the very certificates of that server. NULL without the server's key.
-tls_leg *tls_accept(tls_keys *keys, const tls_leg *server);
+// A leg to a client. It accepts TLS 1.2 only if `allows_older` is set.
+tls_leg *tls_accept(tls_identity *identity, bool allows_older);
 void tls_free(tls_leg *leg);
 bool tls_is_established(const tls_leg *leg);
+// Whether the client has named "postgresql" by ALPN.
+bool tls_has_protocol(const tls_leg *leg);
 // The server's tls-server-end-point (RFC 5929); 0 bytes when its certificate has none.
 size_t tls_binding(const tls_leg *server, uint8_t *binding);
 

@@ -19,6 +19,7 @@ extension SharedSetting {
         case .tlsNames: change.tlsNames = configuration.tlsNames
         case .tuning: change.tuning = configuration.tuning == .auto
         case .proxySessions: change.keepsSessions = configuration.proxySessions == .keep
+        case .proxyTLS: change.terminatesTLS = configuration.proxyTLS == .terminate
         case .diskReadOnlyAt: change.diskReadOnlyAt = configuration.diskReadOnlyAt ?? 0
         }
     }
@@ -35,6 +36,7 @@ extension SharedSetting {
         case .tlsNames: configuration.tlsNames = document.security?.tlsNames ?? []
         case .tuning: configuration.tuning = document.isTuned ? .auto : .off
         case .proxySessions: configuration.proxySessions = document.keepsSessions ? .keep : .close
+        case .proxyTLS: configuration.proxyTLS = document.terminatesTLS ? .terminate : .passthrough
         case .diskReadOnlyAt: configuration.diskReadOnlyAt = document.diskReadOnlyAt
         }
     }
@@ -47,7 +49,7 @@ extension SharedSetting {
             configuration.leaseDuration = .milliseconds(lease)
         case .tls: configuration.tls = document.security?.wantsTLS == true ? .on : .off
         case .synchronousMode, .maximumLagOnFailover, .maximumReplayTime, .tlsNames, .tuning, .diskReadOnlyAt,
-            .proxySessions, .leaseExpiry:
+            .proxySessions, .proxyTLS, .leaseExpiry:
             break
         }
     }

@@ -27,6 +27,18 @@ package final class Connection {
         package var value: String? { cells.first?.first ?? nil }
     }
 
+    /// How many commits of this session Postgres has reported as done although their wait for the synchronous
+    /// standbys was cancelled. Only commits with `client_min_messages` at `warning` or lower are counted.
+    private(set) var cancelledWaits = 0
+
+    /// Counts the warnings about cancelled waits, and drops all notices, which libpq would print to stderr.
+    private static let receiveNotice: PQnoticeReceiver = { session, notice in
+        guard let session, let routine = PQresultErrorField(notice, Int32(UInt8(ascii: "R"))),
+            String(cString: routine) == "SyncRepWaitForLSN"
+        else { return }
+        Unmanaged<Connection>.fromOpaque(session).takeUnretainedValue().cancelledWaits += 1
+    }
+
     private init(_ connection: OpaquePointer) { self.connection = connection }
 
     deinit { PQfinish(connection) }
@@ -45,7 +57,7 @@ package final class Connection {
         // This puts the SQLSTATE into the message, which is the only way to get it before the session is
         // established.
         PQsetErrorVerbosity(connection, PQERRORS_VERBOSE)
-        PQsetNoticeProcessor(connection, dropNotice, nil)
+        PQsetNoticeReceiver(connection, Self.receiveNotice, Unmanaged.passUnretained(session).toOpaque())
         if PQstatus(connection) == CONNECTION_BAD { throw session.connectError(doing) }
         var step = PGRES_POLLING_WRITING
         while step != PGRES_POLLING_OK {
@@ -244,9 +256,6 @@ package final class Connection {
         }
     }
 }
-
-/// Without it libpq would print notices to stderr.
-private func dropNotice(_: UnsafeMutableRawPointer?, _: UnsafePointer<CChar>?) {}
 
 /// Calls `body` with a null-terminated array of C strings that lives as long as the call; nil stays null.
 private func withCStrings<Result>(

@@ -65,8 +65,14 @@ public final class WriteProbe: Sendable {
     private func commit(_ session: inout Connection?, openingUntil due: Deadline) throws(PostgresError) {
         let usable = try instance.session(keptIn: &session, SessionOptions.unlogged, until: due)
         let level = (try? ManagedSettings(instance: instance).commitLevel) ?? "on"
-        _ = try usable.query(
-            SyncCommit.emptyRecord + " from set_config('synchronous_commit', $1, true)",
-            [level], until: .after(Self.untilItEnds))
+        let statement =
+            SyncCommit.emptyRecord + " from set_config('synchronous_commit', $1, true) as level, "
+            + "set_config('client_min_messages', 'warning', true) as messages"
+        // Whoever cancels the commits that wait for standbys hits this one too, and it then proves nothing.
+        var cancelled: Int
+        repeat {
+            cancelled = usable.cancelledWaits
+            _ = try usable.query(statement, [level], until: .after(Self.untilItEnds))
+        } while usable.cancelledWaits > cancelled
     }
 }

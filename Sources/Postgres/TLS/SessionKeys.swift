@@ -2,8 +2,8 @@ internal import Issuing
 internal import Platform
 public import Supervision
 
-/// What the proxy needs to end the TLS of the sessions that it keeps: the private keys that a primary may
-/// have, and the clients whose TLS must pass through (docs/internals/sessions.md: Ending TLS).
+/// What the proxy needs to terminate TLS: the private keys that a primary may have, this node's certificate,
+/// and the clients whose TLS must pass through (docs/internals/proxy.md: Terminating TLS).
 public struct SessionKeys: Sendable {
     private let instance: PostgresInstance
     /// A change counts as soon as it is accepted, and its predecessor until the change is committed.
@@ -34,7 +34,24 @@ public struct SessionKeys: Sendable {
         let own = OperatorTLS(instance, shared: shared)
         if own.namesCertificate { text += (try? own.key()) ?? "" }
         text += instance.replicationTLS.flatMap { try? OperatorTLS.text(of: $0.memberFile) } ?? ""
-        try Files.replaceIfDifferent(Self.path(instance), text)
+        try Files.replaceIfDifferent(Self.path(instance), ownCertificate(own) + text)
+    }
+
+    /// The proxy shows this certificate while it has no server. It must come before all others in the file.
+    private func ownCertificate(_ own: OperatorTLS) -> String {
+        let files = TLSFiles(instance)
+        if files.state?.isOwnCertificate == false {
+            return (try? Self.certificates(in: files.server)).map { "shared key\n" + $0 } ?? ""
+        }
+        guard own.namesCertificate, own.isOn || files.state != nil else { return "" }
+        return (try? Self.certificates(in: own.pair().certificate)) ?? ""
+    }
+
+    private static func certificates(in path: String) throws -> String {
+        try OperatorTLS.text(of: path).matches(
+            of: #/(?s)-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----/#
+        )
+        .map { $0.0 + "\n" }.joined()
     }
 
     public static func remove(of instance: PostgresInstance) throws {

@@ -13,6 +13,10 @@ final class CancelHandler: @unchecked Sendable {
         let session: UInt64
         let worker: Worker
         let request: CancelRequest
+        /// The process and the secret.
+        let key: [UInt8]
+        /// The connection of the session that the cancel means, if this proxy has found it by the key.
+        let connection: ServerConnection?
         let primary: ProxyTarget
         let giveUpAt = BootClock.now() + Limit.cancel
     }
@@ -30,6 +34,7 @@ final class CancelHandler: @unchecked Sendable {
     /// Any thread may use these.
     let keys = CancelKeys()
     let unread = UnreadConnections()
+    let certificates = SeenCertificates()
     let slots = ConnectionSlots()
     var workers: [Worker] = []
     weak var control: ControlSocket?
@@ -46,7 +51,12 @@ final class CancelHandler: @unchecked Sendable {
 
     // MARK: From workers
 
-    func take(_ cancel: Cancel) { loop.post { [self] in findClient(cancel) } }
+    func take(_ cancel: Cancel) {
+        loop.post { [self] in
+            guard let connection = cancel.connection else { return findClient(cancel) }
+            beginCancelHold(connection, cancel, workers[...])
+        }
+    }
 
     /// Without an answer the lengths of the records decide alone, so that logins do not depend on the agents.
     func askWhetherStalled(_ epoch: UInt64, for session: UInt64, of worker: Worker) {
@@ -130,12 +140,13 @@ final class CancelHandler: @unchecked Sendable {
         guard let worker = left.first else {
             // A cancel is passed on only once, because the machine that the server sees must have the session
             // itself.
-            let verdict = cancel.request.isPassedOn ? Verdict.nowhere : .proxy(of: connection.client)
+            let isOwn = cancel.request.isPassedOn || cancel.connection != nil
+            let verdict = isOwn ? Verdict.nowhere : .proxy(of: connection.client)
             return cancel.worker.decide(cancel.session, verdict)
         }
-        worker.beginCancelHold(connection, epoch: cancel.primary.epoch) { [self] isFound in
+        worker.beginCancelHold(connection, for: cancel) { [self] verdict in
             loop.post { [self] in
-                if isFound { return cancel.worker.decide(cancel.session, .server(connection)) }
+                if let verdict { return cancel.worker.decide(cancel.session, verdict) }
                 beginCancelHold(connection, cancel, left.dropFirst())
             }
         }

@@ -8,13 +8,22 @@ struct CancelHold: Equatable {
     let epoch: UInt64
     /// Cancels whose signal may still come.
     var underWay = 0
-    /// This is set when a signal has been sent. The hold ends with the first reply that is read after this
-    /// time, because any commit that the signal reached is over by then.
+    /// This is set when a signal has been sent. The hold ends at the latest with the first reply that is read
+    /// after this time, because any commit that the signal reached is over by then.
     var believedFrom = Instant.never
+    /// The last batch that the client had begun when the last signal was sent, by `MessageFlow.answered`.
+    /// Postgres discards a pending cancel whenever it reads a message, so no later batch can be affected.
+    /// This is nil if some signal may have come later than the proxy knows.
+    var lastBatch: Int? = 0
     /// When the currently held reply was read.
     var readAt = Instant.zero
 
-    var isOver: Bool { underWay == 0 && readAt > believedFrom }
+    /// - Parameter flow: the session's messages so far; nil if the proxy does not read them.
+    func isOver(after flow: MessageFlow?) -> Bool {
+        guard underWay == 0 else { return false }
+        guard let flow, !flow.isConfused, let lastBatch else { return readAt > believedFrom }
+        return flow.answered >= lastBatch || readAt > believedFrom
+    }
 }
 
 /// What a session has read from its server and not passed on yet.
@@ -35,12 +44,11 @@ struct ServerConnection: Hashable, Sendable {
 }
 
 extension Session {
-    /// Whether the server at an address sees this session's connection as coming from `client`.
-    ///
-    /// Both ends count: the kernel gives the same port to connections that lead to different places.
-    func isThat(_ connection: ServerConnection) -> Bool {
-        stage == .relaying && !packet.isCancel && serverAddress == connection.server
-            && seenAs == connection.client
+    /// The session's connection to its server. Both ends count, because the kernel gives the same port to
+    /// connections that lead to different places.
+    var connection: ServerConnection? {
+        guard stage == .relaying, !packet.isCancel, let serverAddress, let seenAs else { return nil }
+        return ServerConnection(server: serverAddress, client: seenAs)
     }
 
     func beginCancelHold(under epoch: UInt64) {
@@ -48,15 +56,34 @@ extension Session {
         cancelHold?.underWay += 1
     }
 
-    func cancelDelivered() {
+    /// - Parameter isCertain: the signal is known to have been sent already, if it is sent at all.
+    func cancelDelivered(isCertain: Bool) {
         cancelHold?.underWay -= 1
         cancelHold?.believedFrom = BootClock.now() + Limit.cancelHold
+        if cancelHold?.lastBatch != nil { cancelHold?.lastBatch = isCertain ? followed?.flow.begun : nil }
+        endCancelHoldIfOver()
     }
 
     func cancelWithdrawn() {
         cancelHold?.underWay -= 1
         // No cancel was delivered, so the next reply ends the hold.
         if cancelHold?.underWay == 0, cancelHold?.believedFrom == .never { cancelHold?.believedFrom = .zero }
+        endCancelHoldIfOver()
+    }
+
+    /// Postgres has warned that a commit no longer waits for the standbys. The cancel may have come from
+    /// `pg_cancel_backend()`, which the proxy does not see.
+    func holdAfterCancelledWait() {
+        guard cancelHold == nil else { return }
+        // A session on the port for reads may have a server that was promoted since. No agent answers for
+        // epoch 0.
+        let primary = worker.primaryRoute?.target
+        let epoch = primary?.address == target?.address ? primary?.epoch : nil
+        cancelHold = CancelHold(epoch: epoch ?? 0, believedFrom: .zero)
+    }
+
+    func endCancelHoldIfOver() {
+        if heldReply == nil, cancelHold?.isOver(after: followed?.flow) == true { cancelHold = nil }
     }
 
     var mustHoldReplies: Bool { cancelHold != nil || !holds.isEmpty }
@@ -75,6 +102,7 @@ extension Session {
     func cutUnlessReplicated() {
         setTimer(.after(Limit.replication)) { session in
             session.worker.notReplicated()
+            if let followed = session.followed { return followed.cut(with: .unreplicated) }
             session.worker.counters.cut.add(1, ordering: .relaxed)
             session.end()
         }
@@ -85,7 +113,7 @@ extension Session {
         guard heldReply != nil else { return }
         setTimer(nil)
         (heldReply, toClient.isHeld) = (nil, false)
-        if cancelHold?.isOver == true { cancelHold = nil }
-        if let kept { kept.passOnWithheld() } else { relayClient(.write) }
+        endCancelHoldIfOver()
+        if let followed { followed.passOnWithheld() } else { relayClient(.write) }
     }
 }

@@ -2,27 +2,30 @@ internal import Glibc
 internal import Platform
 internal import Synchronization
 
-/// For each kept session of this proxy: the cancel key that its client has, and that of its present server
-/// process. A key is the body of BackendKeyData; it is empty while the session has no server.
+/// For each followed session of this proxy: the cancel key that its client has, and that of its present
+/// server process. A key is the body of BackendKeyData; it is empty while the session has no server.
 final class CancelKeys: Sendable {
     private struct Entry {
         let current: [UInt8]
         let worker: Worker
         let session: UInt64
+        let isKept: Bool
     }
 
     private let keys = Mutex<[[UInt8]: Entry]>([:])
 
-    func note(_ kept: KeptSession, as current: [UInt8]) {
-        let given = kept.transcript.cancelKey
-        let entry = Entry(current: current, worker: kept.worker, session: kept.session.id)
-        if !given.isEmpty { keys.withLock { $0[given] = entry } }
+    func note(_ followed: FollowedSession, as current: [UInt8]) {
+        let (given, worker) = (followed.flow.cancelKey, followed.worker)
+        let entry = Entry(
+            current: current, worker: worker, session: followed.session.id, isKept: followed is KeptSession)
+        // A cancel on the port for reads goes to every server that it could be for.
+        if !given.isEmpty, worker.purpose == .writes { keys.withLock { $0[given] = entry } }
     }
 
     func forget(_ given: [UInt8]) { keys.withLock { $0[given] = nil } }
     func current(_ given: [UInt8]) -> [UInt8]? { keys.withLock { $0[given]?.current } }
-    var counts: (all: Int, withoutServer: Int) {
-        keys.withLock { ($0.count, $0.values.count(where: \.current.isEmpty)) }
+    var counts: (kept: Int, withoutServer: Int) {
+        keys.withLock { ($0.values.count(where: \.isKept), $0.values.count(where: \.current.isEmpty)) }
     }
 
     /// Shows a cancel to its session, which may hold the statement itself.
@@ -36,9 +39,15 @@ final class CancelKeys: Sendable {
         guard let entry = keys.withLock({ $0[given] }) else { return false }
         asker.stage = .cancelling
         entry.worker.loop.post { [self, id = asker.id, worker = asker.worker] in
-            let isForServer = entry.worker.sessions[entry.session]?.kept?.takeCancel() ?? true
+            let meant = entry.worker.sessions[entry.session]
+            let isForServer = meant?.followed?.takeCancel() ?? true
             let key = isForServer ? current(given) ?? entry.current : []
-            worker.loop.post { if let asker = worker.sessions[id] { done(asker, key) } }
+            let connection = meant?.connection
+            worker.loop.post {
+                guard let asker = worker.sessions[id] else { return }
+                asker.cancelDestination = connection
+                done(asker, key)
+            }
         }
         return true
     }
@@ -48,7 +57,7 @@ final class CancelKeys: Sendable {
 /// `CancelRequest.lookupCode`, and the one that has the session answers `K` and the present key.
 extension Session {
     fileprivate static let found = UInt8(ascii: "K")
-    private var givenKey: [UInt8] {
+    var givenKey: [UInt8] {
         Array(received.prefix(Int(bigEndianBytes: received.prefix(4))).dropFirst(8))
     }
 

@@ -29,7 +29,9 @@ extension Session {
         if let pooler = pooler(beside: next) { return connect(to: pooler) }
         stage = .cancelling
         worker.cancelHandler.take(
-            CancelHandler.Cancel(session: id, worker: worker, request: request, primary: next))
+            CancelHandler.Cancel(
+                session: id, worker: worker, request: request, key: givenKey, connection: cancelDestination,
+                primary: next))
     }
 
     /// The server never got the cancel, so no session needs to hold anything back.

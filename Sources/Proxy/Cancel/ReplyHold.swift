@@ -1,7 +1,8 @@
 internal import Platform
 
 /// Makes all sessions of this proxy with the primary hold back its replies, while a packet that may be a
-/// cancel for any of them is on its way. A held reply goes on when it is replicated or when the hold ends.
+/// cancel for any of them is on its way. A followed session holds only what can acknowledge a commit.
+/// A held reply goes on when it is replicated or when the hold ends.
 ///
 /// Used on the main loop only.
 final class ReplyHold {
@@ -35,7 +36,8 @@ final class ReplyHold {
     }
 
     func end(_ outcome: Outcome, since laterMark: UInt64?) {
-        guard outcome == .signalled else { return release(touchedPorts: outcome == .login ? [] : nil) }
+        if outcome == .login { return release(touchedPorts: []) }
+        if outcome == .unknown { return release(touchedPorts: nil, isCertain: false) }
         let question = ProxyQuestion(epoch: primary.epoch, .touched(since: laterMark ?? mark))
         cancelHandler.ask(question, until: .after(Limit.cancel)) { [self] answer in
             guard case .touched(let ports) = answer else { return release(touchedPorts: nil) }
@@ -43,9 +45,11 @@ final class ReplyHold {
         }
     }
 
-    /// - Parameter ports: the ports of the sessions that the cancel may have touched; nil for all.
-    private func release(touchedPorts ports: Set<UInt16>?) {
-        for worker in cancelHandler.workers { worker.endHold(id, touchedPorts: ports) }
+    /// - Parameters:
+    ///   - ports: the ports of the sessions that the cancel may have touched; nil for all.
+    ///   - isCertain: no signal can come any more.
+    private func release(touchedPorts ports: Set<UInt16>?, isCertain: Bool = true) {
+        for worker in cancelHandler.workers { worker.endHold(id, touchedPorts: ports, isCertain: isCertain) }
     }
 }
 
@@ -65,9 +69,11 @@ extension Worker {
         }
     }
 
-    fileprivate func endHold(_ id: UInt64, touchedPorts ports: Set<UInt16>?) {
+    fileprivate func endHold(_ id: UInt64, touchedPorts ports: Set<UInt16>?, isCertain: Bool) {
         loop.post { [self] in
-            for session in Array(sessions.values) { session.endHold(id, touchedPorts: ports) }
+            for session in Array(sessions.values) {
+                session.endHold(id, touchedPorts: ports, isCertain: isCertain)
+            }
         }
     }
 }
@@ -78,14 +84,14 @@ extension Session {
         stage == .relaying && serverAddress == address && gate?.tls.isAnswered != false
     }
 
-    fileprivate func endHold(_ id: UInt64, touchedPorts ports: Set<UInt16>?) {
+    fileprivate func endHold(_ id: UInt64, touchedPorts ports: Set<UInt16>?, isCertain: Bool) {
         guard let epoch = holds.removeValue(forKey: id), server != nil else { return }
         heldReply?.holds.remove(id)
         let isTouched = ports.map { !$0.isEmpty && seenAs?.port.map($0.contains) != false } ?? true
         if isTouched {
             if cancelHold == nil, heldReply != nil { cutUnlessReplicated() }
             beginCancelHold(under: epoch)
-            cancelDelivered()
+            cancelDelivered(isCertain: isCertain)
         } else if cancelHold == nil, heldReply?.holds.isEmpty == true {
             passOn()
         }

@@ -5,7 +5,7 @@
 struct TLSOpening {
     /// What the bytes that the client has sent so far may complete. The finding only ever rises.
     enum Finding: Comparable {
-        /// Nothing but the handshake.
+        /// Nothing but the handshake, or too few bytes for any packet, such as the alert of an orderly close.
         case handshake
         /// Perhaps the first packet, with a length that no known cancel has.
         case likelyLogin
@@ -129,11 +129,13 @@ struct TLSOpening {
         let isPadded =
             padded % 128 == 0
             || !hasFinished && (encryptedRecords > 3 || Self.commonDivisor(first, padded) >= 8)
+        if hasFinished, packetFinding == .handshake { return .handshake }
         return max(packetFinding, isPadded ? .possibleCancel : .likelyLogin)
     }
 
     private var packetFinding: Finding {
-        if packetLength <= Self.shortCancel { return .cancel }
+        if packetLength < Self.shortCancel { return .handshake }
+        if packetLength == Self.shortCancel { return .cancel }
         return packetLength == Self.longCancel ? .possibleCancel : .likelyLogin
     }
 

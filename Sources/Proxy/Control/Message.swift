@@ -178,6 +178,7 @@ extension ProxyRoute {
         self.init(target: target, validUntil: validUntil, cutAfter: cutAfter)
         (clusterID, replicationRole) = (fields["cluster_id"], fields["replication_role"])
         (relaysReplication, keepsSessions) = (fields["replication"] == "relay", fields["sessions"] == "keep")
+        (terminatesTLS, isDraining) = (fields["tls"] == "terminate", fields["draining"] != nil)
         rotations = Rotations(text: fields["rotations"])
         (member, proxy) = (fields["member"], fields["proxy"].flatMap { SocketAddress($0) })
         others = (fields["others"] ?? "").split(separator: ",").compactMap { SocketAddress(String($0)) }
@@ -199,6 +200,8 @@ extension ProxyRoute {
         {
             text += " proxies=\(peers)"
         }
+        if terminatesTLS { text += " tls=terminate" }
+        if isDraining { text += " draining=1" }
         if keepsSessions { text += " sessions=keep" }
         if rotations != Rotations() { text += " rotations=\(rotations.text)" }
         if relaysReplication { text += " replication=relay" }

@@ -34,7 +34,10 @@ extension ProxiedClient {
 
 extension Session {
     /// This session's end of its connection to the server.
-    var seenAs: SocketAddress? { relayedFrom ?? server.flatMap { Sockets.localAddress($0.fd) } }
+    var seenAs: SocketAddress? {
+        if knownSeenAs == nil { knownSeenAs = server.flatMap { Sockets.localAddress($0.fd) } }
+        return knownSeenAs
+    }
 }
 
 extension Worker {

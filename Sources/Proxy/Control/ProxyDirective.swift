@@ -37,7 +37,11 @@ public struct ProxyRoute: Hashable, Sendable {
     public var peerProxies: [SocketAddress]?
     /// The access rules depend on addresses, so a session must reach Postgres from its client's alias.
     public var keepsAddresses = false
-    /// The proxy follows new sessions, so that they can move to the next primary.
+    /// The proxy terminates the TLS of all new sessions for which it can.
+    public var terminatesTLS = false
+    /// The target takes no new clients because it is about to stop, and its statements are still running.
+    public var isDraining = false
+    /// The proxy keeps new sessions, so that they can move to the next primary.
     public var keepsSessions = false
     public var rotations = Rotations()
     /// The member that has the target.

@@ -149,13 +149,7 @@ final class Newcomers {
         for id in waiting.removeValue(forKey: scope)?.sessions ?? [] {
             guard let session = worker.sessions[id], !session.clearedScopes.contains(scope) else { continue }
             session.clearedScopes.append(scope)
-            guard let kept = session.kept else {
-                session.tryConnect()
-                continue
-            }
-            if kept.phase == .greeting {
-                kept.perform { kept throws(KeptSession.Stop) in try kept.takeFirstPacket() }
-            }
+            if session.followed == nil { session.tryConnect() }
         }
     }
 }

@@ -11,16 +11,16 @@ extension KeptSession {
     private static let ready = Frame("Z", [UInt8(ascii: "I")]).bytes
 
     /// A cancel for what is held would come inside TLS.
-    var needsScreening: Bool { isEncrypted && phase != .greeting && !unsent.isEmpty }
+    var needsScreening: Bool { isEncrypted && !unsent.isEmpty }
 
-    /// - Returns: whether a server must get the cancel.
-    func takeCancel() -> Bool {
+    /// - Returns: false when the session has a statement at a server, which must get the cancel.
+    func cancelHeldStatement() -> Bool {
         // The cancel may have overtaken its statement.
         clientReady(.read)
-        let isAtServer = transcript.unanswered > 0 || transcript.isBatchOpen
-        if phase == .preparing || phase == .relaying && isAtServer { return true }
-        if !unsent.isEmpty { perform { kept throws(Stop) in try kept.refuseUnsent() } }
-        return false
+        let isAtServer = flow.unanswered > 0 || flow.isBatchOpen
+        if phase == .preparing || phase == .relaying && isAtServer { return false }
+        if !unsent.isEmpty { perform { () throws(Stop) in try refuseUnsent() } }
+        return true
     }
 
     /// Answers as a server does. With more than one batch, the others might run without the first.
@@ -31,7 +31,7 @@ extension KeptSession {
         }
         let isWhole = types == ["Q"] || types.last == "S"
         guard types.dropLast(isWhole ? 1 : 0).allSatisfy("PBDEH".unicodeScalars.contains),
-            reader.isBetweenMessages, phase != .relaying || transcript.isIdle, !clientShows(POLLIN)
+            reader.isBetweenMessages, phase != .relaying || flow.isIdle, !clientShows(POLLIN)
         else { throw .obstacle(.cancelled) }
         (unsent, cancelledBatch) = ([], isWhole ? nil : FrameReader())
         let answer = Self.cancelled + (isWhole ? Self.ready : [])
@@ -46,7 +46,7 @@ extension KeptSession {
         while let piece = cancelledBatch?.next(in: bytes, at: &offset) {
             if piece.type == "X" { throw .clientLost }
             guard piece.type == "S", piece.isLast else { continue }
-            guard phase != .relaying || transcript.server.isBetweenMessages else {
+            guard phase != .relaying || flow.server.isBetweenMessages else {
                 throw .obstacle(.cancelled)
             }
             cancelledBatch = nil
@@ -59,7 +59,7 @@ extension KeptSession {
     func requireClient() throws(Stop) {
         // The close may wait behind bytes that the proxy has no room for. A closed socket answers any message
         // with a reset, and drops those bytes.
-        if unsent.count >= Limit.statementBytes, !isUnderHold, transcript.server.isBetweenMessages,
+        if unsent.count >= Limit.statementBytes, !isUnderHold, flow.server.isBetweenMessages,
             let known = transcript.parameters[[UInt8]("server_encoding")]
         {
             try Frame("S", known).bytes.lend { bytes throws(Stop) in try send(toClient: bytes) }

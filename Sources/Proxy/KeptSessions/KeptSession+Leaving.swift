@@ -41,8 +41,7 @@ final class Move {
 
 /// How a session is read, held, and taken from a primary that stops.
 extension KeptSession {
-    /// Servers cut names at 63 bytes.
-    var user: [UInt8] { Array(StartupPacket.value(of: "user", in: startup)?.prefix(63) ?? []) }
+    var user: [UInt8] { StartupPacket.user(in: startup) }
     private var database: [UInt8] { StartupPacket.value(of: "database", in: startup) ?? user }
 
     var isUnderHold: Bool { keeper.isHolding && move?.isExcused != true && !isReplication }
@@ -50,24 +49,17 @@ extension KeptSession {
     /// What is known to stop a move without asking the server.
     var knownObstacle: SessionObstacle? {
         if isReplication { return .replication }
-        if transcript.isConfused || transcript.hasUnreadPast { return .unreadable }
+        if flow.isConfused || transcript.hasUnreadPast { return .unreadable }
         if transcript.prepared.isIncomplete { return .tooLarge }
-        if transcript.isLoggedIn, !transcript.login.canBeRepeated { return .login }
+        if flow.isLoggedIn, !transcript.login.canBeRepeated { return .login }
         if keeper.rotations.haveBothGrown(since: rotations) { return .rotated }
         if let obstacle = transcript.settings.hazards.obstacle { return obstacle }
         return transcript.settings.isIncomplete ? .tooLarge : nil
     }
 
     var isQuiet: Bool {
-        phase == .relaying && transcript.isIdle && withheld == nil && !session.toClient.isEnding
+        phase == .relaying && flow.isIdle && withheld == nil && !session.toClient.isEnding
             && !session.toServer.isEnding
-    }
-
-    /// A client that is slow to read keeps neither the drain nor the proxy's own dialogues waiting.
-    var takesUnreadResults: Bool {
-        guard session.toClient.isBlocked, !session.toClient.isEnding else { return false }
-        return session.toClient.pending.count < Limit.unreadBytes
-            && (phase != .relaying || keeper.isHolding && keeper.unreadBytes < Limit.allUnreadBytes)
     }
 
     /// - Returns: the state of the move, which begins with this call if there was none.
@@ -79,10 +71,8 @@ extension KeptSession {
     }
 
     /// Takes the steps that the keeper's orders call for.
-    func advance() throws(Stop) {
-        // A primary that drains proves nothing replicated, so this reply would only keep the drain waiting.
-        if keeper.isHolding, withheld != nil, session.cancelHold != nil { throw .obstacle(.cancelled) }
-        if phase == .held, !isUnderHold, transcript.server.isBetweenMessages { phase = .relaying }
+    func followOrders() throws(Stop) {
+        if phase == .held, !isUnderHold, flow.server.isBetweenMessages { phase = .relaying }
         if phase == .detached, !unsent.isEmpty {
             keeper.wake(after: keeper.isHolding ? Limit.keeperStep : .zero)
         }
@@ -146,20 +136,18 @@ extension KeptSession {
 
     /// Takes what the server says while the proxy speaks with it, and not the client.
     func takeOwnReplies(_ bytes: Bytes) throws(Stop) {
-        guard phase != .greeting else { throw .serverLost }
         var offset = 0
-        while phase != .relaying, let piece = transcript.server.next(in: bytes, at: &offset) {
+        while phase != .relaying, let piece = flow.server.next(in: bytes, at: &offset) {
             if phase == .preparing {
                 try takeWhilePreparing(piece)
             } else if let move, let frame = move.collector.take(piece, limit: Limit.imageBytes) {
                 try take(frame, move)
             }
         }
-        if transcript.server.isLost { throw .obstacle(.unreadable) }
+        if flow.server.isLost { throw .obstacle(.unreadable) }
         guard offset < bytes.count else { return }
         let rest = Bytes(rebasing: bytes[offset...])
-        transcript.takeFromServer(rest)
-        try send(toClient: rest)
+        try send(toClient: rest, risk: transcript.takeFromServer(rest))
     }
 
     private func take(_ frame: Frame, _ move: Move) throws(Stop) {
@@ -223,11 +211,11 @@ extension KeptSession {
     }
 
     /// The server is gone, or no longer the primary.
-    func loseServer() {
+    func leaveServer() {
         switch phase {
-        case .greeting, .relaying, .preparing:
+        case .relaying, .preparing:
             if phase == .relaying { finishMessage() }
-            let isDrained = keeper.isHolding && transcript.isLoggedIn
+            let isDrained = keeper.isHolding && flow.isLoggedIn
             giveUp(isDrained ? knownObstacle ?? .transaction : nil)
         case .reading: giveUp(.unreadable)
         case .flushing, .listening: giveUp(.notifications)
@@ -241,31 +229,12 @@ extension KeptSession {
         }
     }
 
-    /// A client that is slow to read has only a part of a message, behind which it could not be told why its
-    /// session ends. The rest waits in the kernel.
-    private func finishMessage() {
-        while !transcript.server.isBetweenMessages, !transcript.server.isLost,
-            session.toClient.pending.count < Limit.imageBytes, !session.mustHoldReplies,
-            let server = session.server,
-            case .bytes(let count)? = try? Sockets.read(server.fd, into: worker.buffer)
-        {
-            let bytes = Bytes(rebasing: worker.buffer[..<count])
-            let (step, fd) = (session.serverTLS?.decrypt(bytes), session.client.fd)
-            if step?.hasFailed == true { return }
-            var (plain, offset) = (step?.plain ?? bytes, 0)
-            while !transcript.server.isBetweenMessages, transcript.server.next(in: plain, at: &offset) != nil
-            {}
-            plain = Bytes(rebasing: plain[..<offset])
-            guard session.toClient.write(plain, to: fd, through: session.clientTLS) == .goOn else { return }
-        }
-    }
-
     private func detach() {
         guard withheld == nil else { return giveUp(.transaction) }
         session.closeServer()
         session.setTimer(nil)
         (session.stage, session.cancelHold, session.toServer) = (.detached, nil, Pipe())
-        (phase, transcript.server) = (.detached, FrameReader())
+        (phase, flow.server) = (.detached, FrameReader())
         if let move {
             (move.verifier, move.login, move.restoration, move.parameters) = (nil, nil, nil, [])
             (move.drainingPrimary, move.collector) = (nil, FrameCollector())

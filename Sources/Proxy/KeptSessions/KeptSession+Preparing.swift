@@ -12,7 +12,7 @@ extension KeptSession {
         if transcript.openRequests > 0, !exchange(&hasAskedForFlush, with: true) {
             try send(toServer: Frame("H").bytes)
         }
-        guard transcript.unanswered <= 0, transcript.openRequests <= 0, transcript.server.isBetweenMessages
+        guard flow.unanswered <= 0, transcript.openRequests <= 0, flow.server.isBetweenMessages
         else {
             return
         }
@@ -52,8 +52,8 @@ extension KeptSession {
             guard length <= unsent.count else { throw .obstacle(.statement) }
             unsent.replaceSubrange(..<length, with: Frame("S").bytes)
         }
-        (preparation, phase, transcript.isBatchOpen) = (nil, .relaying, true)
-        error.bytes.withUnsafeBytes { transcript.takeFromServer($0) }
+        (preparation, phase, flow.isBatchOpen) = (nil, .relaying, true)
+        error.bytes.withUnsafeBytes { _ = transcript.takeFromServer($0) }
         try forward(error)
     }
 }

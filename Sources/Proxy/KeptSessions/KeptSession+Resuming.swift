@@ -23,17 +23,15 @@ extension KeptSession {
     ///
     /// - Parameter sent: how many bytes of the first packet the server has already.
     func logIn(after sent: Int = 0) {
-        perform { kept throws(Stop) in
-            let session = kept.session
-            guard let move = kept.move, session.target?.epoch == move.epoch else { throw .serverLost }
-            let isStranger = session.serverTLS.map { kept.keeper.tlsPolicy?.keys.know($0) != true } ?? false
+        perform { () throws(Stop) in
+            guard let move, session.target?.epoch == move.epoch else { throw .serverLost }
+            let isStranger = session.serverTLS.map { !worker.tls.knows($0) } ?? false
             move.login = RepeatedLogin(
-                kept.transcript.login, verifier: move.verifier.take(),
-                binding: session.serverTLS?.binding ?? [],
+                transcript.login, verifier: move.verifier.take(), binding: session.serverTLS?.binding ?? [],
                 isStranger: isStranger)
             session.beginTalk()
-            (session.received, kept.phase) = ([], .loggingIn)
-            try kept.send(toServer: Array(kept.startup[sent...]))
+            (session.received, phase) = ([], .loggingIn)
+            try send(toServer: Array(startup[sent...]))
         }
     }
 
@@ -86,7 +84,7 @@ extension KeptSession {
             return
         }
         if !keeper.isParking { worker.counters.moved.add(1, ordering: .relaxed) }
-        if transcript.server.isBetweenMessages { return (phase, move) = (.relaying, nil) }
+        if flow.server.isBetweenMessages { return (phase, move) = (.relaying, nil) }
         (phase, move) = (.held, Move())
         move?.isExcused = true
     }

@@ -30,12 +30,7 @@ final class SessionKeeper {
     }
 
     private unowned let worker: Worker
-    private(set) lazy var room = TLSLeg.Room()
-    private(set) lazy var newcomers = Newcomers(worker: worker)
-    private lazy var policyFile = WatchedFile<TLSPolicy>(
-        worker.options.runtimeDirectory + "/" + TLSPolicy.fileName, TLSPolicy.init)
-    /// A server for whose certificate the proxy has no key is not tried again for a while.
-    private var foreign: (target: ProxyTarget?, until: Deadline)?
+    private lazy var newcomers = Newcomers(worker: worker)
     /// By database. They are read anew for each survey.
     var catalogs: [[UInt8]: DatabaseCode] = [:]
     /// Forgets what a survey has read if no switchover follows.
@@ -54,8 +49,6 @@ final class SessionKeeper {
     /// While this is set, no held statement of a TLS session goes to a server.
     private(set) var screening: ProxyPoll?
     private var isExcusing = false
-    /// The newest route. It stays while there is no primary.
-    private var route: ProxyRoute?
     private var orders: [RunningOrder] = []
     private var questions: [ProxyQuestion: [(Admission?) -> Void]] = [:]
     private var timer: (id: TimerID, at: Instant)?
@@ -69,6 +62,7 @@ final class SessionKeeper {
     var isBetweenMoves: Bool { hold == nil && expiry == nil }
     /// When a session whose client begins to wait now is given up.
     private var nextDeadline: Deadline { BootClock.now() + max(worker.options.holdTime, Limit.shortestMove) }
+    private var route: ProxyRoute? { worker.newestRoute }
     private var kept: [KeptSession] { worker.sessions.values.compactMap(\.kept) }
 
     // MARK: New sessions
@@ -77,23 +71,9 @@ final class SessionKeeper {
 
     func keeps(_ session: Session) -> Bool { isOn && session.arrival == nil && !session.isPooled }
 
-    var tlsPolicy: TLSPolicy? {
-        do { return try policyFile.value() } catch {
-            warning.log(
-                "the proxy can't decrypt TLS, so TLS sessions can't move to a new primary",
-                [("error", "\(error)")])
-            return nil
-        }
-    }
-
-    func endsTLS(of session: Session) -> Bool {
-        guard keeps(session), !session.passesTLS, let client = session.peer else { return false }
-        if let foreign, foreign.target == session.target, !foreign.until.isPast { return false }
-        return tlsPolicy?.passes(client) == false
-    }
-
-    func noteForeignCertificate(at target: ProxyTarget?) {
-        foreign = (target, BootClock.now() + Limit.foreignCertificate)
+    /// Whether a new client may take a connection slot now. If not, it is taken up again later.
+    func admits(_ session: Session, with startup: [UInt8]) -> Bool {
+        !keeps(session) || newcomers.admit(session, with: startup)
     }
 
     /// Whether the session must not connect now, although there is a route.
@@ -117,10 +97,8 @@ final class SessionKeeper {
 
     /// Whether a client that must wait has asked for TLS that this proxy will end.
     func mayFindCancel(in session: Session) -> Bool {
-        guard worker.purpose == .writes, route?.keepsSessions == true, session.packet == .encryptionRequest,
-            session.kept == nil, !session.isPooled, !session.passesTLS, let client = session.peer
-        else { return false }
-        return tlsPolicy?.passes(client) == false
+        worker.purpose == .writes && route?.keepsSessions == true && session.wantsTLS
+            && worker.tls.mayTerminate(session, for: nil)
     }
 
     private func screen(within time: Duration, then next: @escaping (_ isClear: Bool) -> Void = { _ in }) {
@@ -174,7 +152,7 @@ final class SessionKeeper {
             barrier = groups == 0 ? nil : Barrier(groups: groups, own: own, isRestart: isRestart)
             for session in kept where session.isUnderHold {
                 if session.standing == .busy { session.loseServer() }
-                session.perform { session throws(KeptSession.Stop) in try session.flushNotifications() }
+                session.perform { () throws(KeptSession.Stop) in try session.flushNotifications() }
             }
         }
         orders.append(RunningOrder(order: order, done: done))
@@ -214,7 +192,6 @@ final class SessionKeeper {
 
     /// The worker has a new directive.
     func follow(_ directive: ProxyDirective) {
-        if case .route(let new) = directive { route = new }
         guard let open = directive.target(forNewSessionsAt: BootClock.now()) else {
             hold?.isClosed = true
             return
@@ -249,7 +226,7 @@ final class SessionKeeper {
 
     private func step() {
         if orders.contains(where: \.order.step.isSurvey) { survey() }
-        for session in kept where session.needsAdvance { session.perform { _ in } }
+        for session in kept where session.needsAdvance { session.perform {} }
         let underWay = kept.filter(\.isUnderWay)
         resume(underWay)
         if !orders.isEmpty { concludeOrders() }
@@ -339,7 +316,7 @@ final class SessionKeeper {
                     session.giveUp(.notifications)
                     continue
                 }
-                session.perform { $0.arrive() }
+                session.perform { session.arrive() }
             }
             worker.admitWaiting()
             step()
@@ -399,7 +376,7 @@ extension KeptSession {
     /// It has left its server and not arrived at the next.
     fileprivate var isUnderWay: Bool {
         switch phase {
-        case .greeting, .relaying, .preparing, .reading, .held, .flushing: false
+        case .relaying, .preparing, .reading, .held, .flushing: false
         case .detached, .asking, .connecting, .loggingIn, .restoring, .listening: true
         }
     }

@@ -234,22 +234,22 @@ extension KeptSession {
         case .held, .flushing, .detached, .asking: return .movable
         case .connecting: return session.isWaiting ? .movable : .busy
         case .preparing, .reading, .loggingIn, .restoring, .listening: return .busy
-        case .greeting, .relaying:
-            if !transcript.isLoggedIn { return answeredAt.elapsed < Limit.answer ? .busy : nil }
-            return isReplication || transcript.isConfused ? knownObstacle.map(Standing.unmovable) : .busy
+        case .relaying:
+            if !flow.isLoggedIn { return answeredAt.elapsed < Limit.answer ? .busy : nil }
+            return isReplication || flow.isConfused ? knownObstacle.map(Standing.unmovable) : .busy
         }
     }
 
     /// By the last survey.
     fileprivate var prospect: Standing? {
-        guard transcript.isLoggedIn else { return nil }
+        guard flow.isLoggedIn else { return nil }
         if let obstacle = knownObstacle { return .unmovable(obstacle) }
         return move.map { $0.prospect ?? .busy }
     }
 }
 
 extension Session {
-    /// A client of this proxy whose bytes are only relayed. The readiness check never logs in, and is none.
+    /// A client of this proxy whose session is not kept. The readiness check never logs in, and is none.
     var isUnkept: Bool {
         kept == nil && arrival == nil && stage == .relaying && !packet.isCancel
             && gate?.tls.isAnswered != false

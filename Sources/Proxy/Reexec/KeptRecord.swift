@@ -1,37 +1,28 @@
-internal import CProxyTLS
-internal import Glibc
 internal import Platform
 
-/// What the next program needs to go on following a kept session. A program that does not know these fields
-/// relays the session as any other.
-///
-/// `@unchecked Sendable`: the thread that made it has let go of it.
-struct KeptRecord: Equatable, @unchecked Sendable {
+/// What the next program needs, beyond the `FollowedRecord`, to continue keeping a session.
+struct KeptRecord {
     var transcript = Transcript()
     var startup: [UInt8] = []
     var isEncrypted = false
     var serverKey: [UInt8] = []
     var rotations = Rotations()
-    /// The address that the server sees, once a relay has the connection.
-    var relayedFrom: SocketAddress?
-    /// These are nil once a relay has them.
-    var clientTLS: TLSLeg?
-    var serverTLS: TLSLeg?
 
     init(_ kept: KeptSession) {
         (transcript, startup, isEncrypted) = (kept.transcript, kept.startup, kept.isEncrypted)
-        serverKey = kept.worker.cancelHandler.keys.current(transcript.cancelKey) ?? []
-        (clientTLS, serverTLS) = (kept.session.clientTLS, kept.session.serverTLS)
-        (relayedFrom, rotations) = (kept.session.relayedFrom, kept.rotations)
-    }
-
-    static func == (left: KeptRecord, right: KeptRecord) -> Bool {
-        var payloads = (UpgradeState.Payload(), UpgradeState.Payload())
-        return left.pairs(&payloads.0).elementsEqual(right.pairs(&payloads.1), by: ==)
-            && payloads.0.bytes == payloads.1.bytes
+        serverKey = kept.worker.cancelHandler.keys.current(kept.flow.cancelKey) ?? []
+        rotations = kept.rotations
     }
 
     // MARK: As text
+
+    var flags: [(name: String, isSet: Bool)] {
+        [
+            ("tls", isEncrypted), ("challenged", transcript.login.wasChallenged),
+            ("incomplete", transcript.settings.isIncomplete), ("unread", transcript.hasUnreadPast),
+            ("failed", transcript.isBatchFailed), ("unlisted", transcript.prepared.isIncomplete),
+        ]
+    }
 
     func pairs(_ payload: inout UpgradeState.Payload) -> [(String, String)] {
         func list(_ items: some Sequence<[UInt8]>) -> String {
@@ -48,22 +39,13 @@ struct KeptRecord: Equatable, @unchecked Sendable {
             case .known(let parse): list([parse])
             case .none, .unknown, .lost: "\(transcript.unnamed)"
             }
-        let flags = [
-            ("tls", isEncrypted), ("batch", transcript.isBatchOpen), ("answer", transcript.hasAnswerBegun),
-            ("challenged", transcript.login.wasChallenged), ("incomplete", transcript.settings.isIncomplete),
-            ("unread", transcript.hasUnreadPast), ("failed", transcript.isBatchFailed),
-            ("unlisted", transcript.prepared.isIncomplete),
-        ]
         return [
-            ("startup", list([startup])), ("flags", flags.filter(\.1).map(\.0).joined(separator: ",")),
-            ("client_frame", transcript.client.text), ("server_frame", transcript.server.text),
-            ("unanswered", "\(transcript.unanswered)"), ("status", "\(transcript.status)"),
+            ("startup", list([startup])),
             ("unnamed", unnamed),
             ("names", list(transcript.settings.names)), ("naming", list(naming)),
-            ("parameters", list(transcript.parameters.values)), ("client_key", list([transcript.cancelKey])),
+            ("parameters", list(transcript.parameters.values)),
             ("server_key", list([serverKey])), ("exchange", list([transcript.login.exchange])),
             ("proof", list([transcript.login.proof?.base64 ?? []])),
-            ("relayed_from", relayedFrom?.description ?? ""),
             ("calls", list(calls.map { $0 + [0] + $1.name.bytes + [0] + $1.isLocal.bytes })),
             ("words", list([transcript.scanner.words.bytes])),
             ("hazards", "\(transcript.settings.hazards.rawValue)"), ("rotations", rotations.text),
@@ -73,25 +55,15 @@ struct KeptRecord: Equatable, @unchecked Sendable {
         ]
     }
 
-    init?(_ fields: Fields, _ payload: UpgradeState.Payload) {
+    init?(_ fields: Fields, flags: [Substring], flow: MessageFlow, _ payload: UpgradeState.Payload) {
         func list(_ key: String) -> [[UInt8]] {
             (fields[key] ?? "").split(separator: ",").compactMap { payload.unload(String($0)) }
         }
-        guard let startup = list("startup").first, case .packet = StartupPacket.parse(startup),
-            let client = FrameReader(fields["client_frame"]),
-            let server = FrameReader(fields["server_frame"]),
-            let unanswered: Int = fields.number("unanswered"), let status: UInt8 = fields.number("status")
-        else { return nil }
-        let flags = (fields["flags"] ?? "").split(separator: ",")
-        (self.startup, isEncrypted, serverKey) = (
-            startup, flags.contains("tls"), list("server_key").first ?? []
-        )
-        relayedFrom = fields["relayed_from"].flatMap { SocketAddress($0) }
-        (transcript.client, transcript.server) = (client, server)
-        (transcript.unanswered, transcript.status) = (unanswered, status)
-        (transcript.isBatchOpen, transcript.hasAnswerBegun) = (
-            flags.contains("batch"), flags.contains("answer")
-        )
+        guard let startup = list("startup").first, case .packet = StartupPacket.parse(startup) else {
+            return nil
+        }
+        (self.startup, isEncrypted, transcript.flow) = (startup, flags.contains("tls"), flow)
+        serverKey = list("server_key").first ?? []
         let states = [Transcript.Unnamed.none, .lost]
         transcript.unnamed =
             list("unnamed").first.map { .known($0) } ?? states.first { "\($0)" == fields["unnamed"] }
@@ -119,7 +91,6 @@ struct KeptRecord: Equatable, @unchecked Sendable {
             guard let statement = DormantStatement(bytes: bytes) else { return nil }
             transcript.prepared.dormant[statement.key] = statement
         }
-        transcript.cancelKey = list("client_key").first ?? []
         transcript.login.wasChallenged = flags.contains("challenged")
         transcript.login.exchange = list("exchange").first ?? []
         transcript.login.proof = list("proof").first.flatMap {
@@ -145,48 +116,5 @@ extension SQLValue {
             if word.first == UInt8(ascii: "'") { return .text(Array(word.dropFirst())) }
             return UInt16(String(decoding: word, as: UTF8.self)).map { .parameter(Int($0)) } ?? .unknown
         }
-    }
-}
-
-extension UpgradeState {
-    /// Leaves the TLS of kept sessions to a relay, and gives the sessions its plain sockets instead.
-    ///
-    /// - Throws: and then nothing has changed.
-    mutating func leaveTLSToRelay() throws(SystemError) {
-        var (legs, own, next): ([tls_relayed], [Int32], _) = ([], [], sessions)
-        var isLeft = false
-        defer {
-            for leg in legs {
-                close(leg.plain)
-                leg.unsent?.deallocate()
-            }
-            for fd in isLeft ? legs.map(\.socket) : own { close(fd) }
-        }
-        func relay(_ tls: TLSLeg, _ fd: inout Int32, _ pipe: inout Pipe) throws(SystemError) {
-            let (ours, theirs) = try Sockets.pair()
-            let unsent = pipe.pending.dropFirst(pipe.written)
-            let copy = UnsafeMutableBufferPointer<UInt8>.allocate(capacity: unsent.count)
-            _ = copy.initialize(from: unsent)
-            legs.append(
-                tls_relayed(
-                    leg: tls.handle, socket: fd, plain: theirs, unsent: copy.baseAddress,
-                    unsent_bytes: copy.count))
-            own.append(ours)
-            (fd, pipe.pending, pipe.written) = (ours, [], 0)
-        }
-        for index in next.indices {
-            var record = next[index].record
-            guard var kept = record.kept, var server = record.server else { continue }
-            if let tls = kept.clientTLS.take() { try relay(tls, &record.client, &server.toClient) }
-            if let tls = kept.serverTLS.take() {
-                kept.relayedFrom = Sockets.localAddress(server.fd)
-                try relay(tls, &server.fd, &server.toServer)
-            }
-            (record.kept, record.server) = (kept, server)
-            next[index].record = record
-        }
-        let code = legs.isEmpty ? 0 : tls_leave_to_relay(legs, legs.count)
-        guard code == 0 else { throw SystemError(call: "fork", code: code) }
-        (sessions, isLeft) = (next, true)
     }
 }

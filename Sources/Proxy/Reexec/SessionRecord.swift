@@ -21,7 +21,7 @@ struct SessionRecord: Equatable, Sendable {
     var received: [UInt8] = []
     var holdUntil: Deadline?
     var server: Server?
-    var kept: KeptRecord?
+    var followed: FollowedRecord?
 
     init(client: Int32) { self.client = client }
 
@@ -50,7 +50,7 @@ struct SessionRecord: Equatable, Sendable {
                 ]
             }
         }
-        pairs += kept?.pairs(&payload) ?? []
+        pairs += followed?.pairs(&payload) ?? []
         return pairs.map { "\($0)=\($1)" }.joined(separator: " ")
     }
 
@@ -77,12 +77,12 @@ struct SessionRecord: Equatable, Sendable {
         if let epoch: UInt64 = fields.number("suspect_under") {
             server.cancelHold = CancelHold(
                 epoch: epoch, underWay: fields.number("cancels") ?? 1,
-                believedFrom: fields.instant("believed_from") ?? .never)
+                believedFrom: fields.instant("believed_from") ?? .never, lastBatch: nil)
         }
         self.server = server
-        guard fields["startup"] != nil else { return }
-        guard let kept = KeptRecord(fields, payload) else { return nil }
-        self.kept = kept
+        guard fields["client_frame"] != nil else { return }
+        guard let followed = FollowedRecord(fields, payload) else { return nil }
+        self.followed = followed
     }
 
     private static func pairs(
@@ -109,20 +109,24 @@ extension Session {
     /// This is false while the session is in a state that a record cannot describe, which is over within
     /// seconds.
     var canBePacked: Bool {
-        if let kept {
-            let isSettled = kept.transcript.isLoggedIn && !kept.transcript.isCollecting && kept.unsent.isEmpty
-            guard kept.phase == .relaying, isSettled, kept.cancelledBatch == nil, kept.withheld == nil else {
-                return false
-            }
+        if let followed {
+            let flow = followed.flow
+            // A record does not have the beginning of a notice, or say that a warning has come.
+            guard followed.isRelaying, followed.hasPassedAll, followed.withheld == nil,
+                followed.rebinding == nil, flow.server.unfinished != "N", !flow.commits.hasCancelledWait
+            else { return false }
+        }
+        if let kept, !kept.flow.isLoggedIn || kept.transcript.isCollecting || kept.cancelledBatch != nil {
+            return false
         }
         // A record would have the request for TLS answered twice.
-        if passesTLS, stage != .relaying { return false }
+        if passesTLS || isDirectTLS || clientTLS != nil, stage != .relaying { return false }
         return switch stage {
         case .startup, .waiting, .introducing, .negotiating, .handshaking: true
         case .connecting: !packet.isCancel
         case .relaying, .greeting:
             gate == nil && holds.isEmpty && !toServer.isHeld && !toClient.isHeld && serverAddress != nil
-        case .challenged, .cancelling, .signalling, .detached, .refusing, .leaving: false
+        case .challenged, .decrypting, .cancelling, .signalling, .detached, .refusing, .leaving: false
         }
     }
 
@@ -136,8 +140,8 @@ extension Session {
                 fd: server.fd, target: target, serverAddress: serverAddress, toServer: toServer,
                 toClient: toClient,
                 cancelHold: cancelHold)
-            record.kept = kept.map(KeptRecord.init)
-            dropKept()
+            record.followed = followed.map(FollowedRecord.init)
+            unfollow()
             wantServer([])
         } else {
             record.received = received
@@ -162,10 +166,10 @@ extension Session {
         (target, serverAddress, cancelHold) = (packed.target, packed.serverAddress, packed.cancelHold)
         (toServer, toClient) = (packed.toServer, packed.toClient)
         stage = .relaying
-        guard let record = record.kept else { return relayServer([]) }
-        kept = KeptSession(record, of: self)
+        guard let record = record.followed else { return relayServer([]) }
+        followed = record.resume(in: self)
         // The end of a stream may have waited behind bytes that a relay has now.
-        kept?.clientReady(.write)
-        kept?.serverReady(.write)
+        followed?.clientReady(.write)
+        followed?.serverReady(.write)
     }
 }

@@ -74,6 +74,10 @@ enum Limit {
     static let servedHolds = 256
     /// Connections to the control socket; agents, and people who ask for the state.
     static let controlConnections = 16
+    /// How long TLS passes through untried after a server has shown a certificate whose key the proxy lacks.
+    static let foreignCertificate = Duration.seconds(5)
+    /// How long after a server has shown its certificate the proxy shows it to clients without asking again.
+    static let freshCertificate = Duration.seconds(1)
     static let workerStackBytes = 256 * 1024
 
     // MARK: Kept sessions
@@ -131,8 +135,6 @@ enum Limit {
     /// The pace at which a worker looks after sessions that move.
     static let keeperStep = Duration.milliseconds(4)
     static let slowKeeperStep = Duration.milliseconds(50)
-    /// How long TLS passes through untried after a server has shown a certificate whose key the proxy lacks.
-    static let foreignCertificate = Duration.seconds(5)
 }
 
 /// Counts of the whole process, read by `state`.

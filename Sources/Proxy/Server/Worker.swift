@@ -22,11 +22,11 @@ final class Worker: @unchecked Sendable {
     private(set) var directive = DirectiveBook().directive
     /// A worker for `reads` keeps the directive for writes here.
     private var primary = DirectiveBook().directive
-    /// The replication role of the newest route. No session is connected before there was a route.
-    private(set) var replicationRole: String?
-    private(set) var relaysReplication = false
     private(set) var hopSettings: HopSettings?
     var classes: ClientClassFile
+    /// The newest route of this worker's purpose. It stays while there is no server.
+    private(set) var newestRoute: ProxyRoute?
+    private(set) lazy var tls = TLSTermination(worker: self)
     private(set) lazy var keeper = SessionKeeper(worker: self)
     /// Why the last attempt to connect failed.
     private var obstacle = ""
@@ -142,9 +142,7 @@ final class Worker: @unchecked Sendable {
     private func apply(_ new: ProxyDirective) {
         let old = directive
         directive = new
-        if case .route(let route) = new {
-            (replicationRole, relaysReplication) = (route.replicationRole, route.relaysReplication)
-        }
+        if case .route(let route) = new { newestRoute = route }
         if old.target != new.target {
             (isFailing, obstacle) = (false, "")
             leaveOtherTargets()
@@ -324,14 +322,24 @@ final class Worker: @unchecked Sendable {
 
     /// From now on the session that has this connection holds back what its server says.
     ///
-    /// - Parameter done: told whether it is one of ours, on our thread.
+    /// - Parameter done: called on this worker's thread with where the cancel goes; nil if the worker has no
+    ///   such session.
     func beginCancelHold(
-        _ connection: ServerConnection, epoch: UInt64, then done: @escaping @Sendable (Bool) -> Void
+        _ connection: ServerConnection, for cancel: CancelHandler.Cancel,
+        then done: @escaping @Sendable (CancelHandler.Verdict?) -> Void
     ) {
         loop.post { [self] in
-            let session = sessions.values.first { $0.isThat(connection) }
-            session?.beginCancelHold(under: epoch)
-            done(session != nil)
+            guard let session = sessions.values.first(where: { $0.connection == connection }) else {
+                return done(nil)
+            }
+            // Postgres would ignore a wrong key, so somebody who guesses process IDs delays no reply.
+            if let given = session.followed?.flow.cancelKey, let key = cancelHandler.keys.current(given),
+                key != cancel.key
+            {
+                return done(.nowhere)
+            }
+            session.beginCancelHold(under: cancel.primary.epoch)
+            done(.server(connection))
         }
     }
 
@@ -355,11 +363,13 @@ final class Worker: @unchecked Sendable {
     func end(_ session: UInt64) { loop.post { [self] in sessions[session]?.end() } }
 
     func cancelDelivered(to connection: ServerConnection) {
-        loop.post { [self] in sessions.values.first { $0.isThat(connection) }?.cancelDelivered() }
+        loop.post { [self] in
+            sessions.values.first { $0.connection == connection }?.cancelDelivered(isCertain: true)
+        }
     }
 
     func cancelWithdrawn(from connection: ServerConnection) {
-        loop.post { [self] in sessions.values.first { $0.isThat(connection) }?.cancelWithdrawn() }
+        loop.post { [self] in sessions.values.first { $0.connection == connection }?.cancelWithdrawn() }
     }
 
     /// `session` holds back what it read until all that is committed now is replicated.

@@ -11,31 +11,42 @@ extension Session {
         worker.refused(refusal)
         stage = .refusing(refusal)
         setTimer(.after(Limit.refusing)) { $0.end() }
-        answer(refusal)
+        if clientTLS == nil { answer(refusal) } else { tell(refusal) }
     }
 
-    /// Refuses encryption first if that is asked for, then says why.
+    /// Answers a request for encryption first, and then says why the client is refused.
     func answer(_ refusal: Refusal) {
+        // A client that began with TLS has no other way to hear the reason.
+        if isDirectTLS, let certificate = worker.tls.certificateForRefusal {
+            return greet(showing: certificate, toRefuse: refusal)
+        }
         while true {
             switch StartupPacket.parse(received, answered: answeredRequests) {
             case .incomplete:
                 worker.noteUnfinished(self)
                 return wantClient(.read)
-            case .packet(let packet)
-            where packet.kind == .encryptionRequest || packet.kind == .kerberosRequest:
+            case .packet(let packet) where packet.kind == .encryptionRequest || packet.kind == .tls:
+                if !passesTLS, let certificate = worker.tls.certificateForRefusal {
+                    return greet(showing: certificate, toRefuse: refusal)
+                }
+                guard packet.kind != .tls else { return end() }
                 guard answerRequest(packet.kind) else { return }
-            case .packet(let packet) where packet.kind == .tls || packet.kind.isCancel: return end()
+            case .packet(let packet) where packet.kind == .kerberosRequest:
+                guard answerRequest(packet.kind) else { return }
+            case .packet(let packet) where packet.kind.isCancel: return end()
             case .packet, .invalid: return tell(refusal)
             }
         }
     }
 
+    /// Sends the error behind what the client has yet to get, and closes.
     func tell(_ refusal: Refusal) {
-        // A socket that has carried nothing yet has room for a sentence.
-        guard (try? Sockets.write(client.fd, refusal.bytes)) == .bytes(refusal.bytes.count) else {
-            return end()
-        }
-        Sockets.shutdownWriting(client.fd)
+        let tls = clientTLS.take()
+        var outcome = refusal.bytes.withUnsafeBytes { toClient.write($0, to: client.fd, through: tls) }
+        if let tls, outcome == .goOn { outcome = toClient.write(tls.close(), to: client.fd) }
+        (toClient.isEnding, greeting) = (true, nil)
+        guard outcome == .goOn, toClient.flush(to: client.fd) == .goOn else { return end() }
+        release()
         leave()
     }
 

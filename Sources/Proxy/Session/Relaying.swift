@@ -49,11 +49,18 @@ struct Pipe: Equatable, Sendable {
             let bytes = UnsafeRawBufferPointer(rebasing: buffer[..<length])
             count.add(UInt64(length), ordering: .relaxed)
             isBetweenCommands = Self.endsWithReadyForQuery(bytes)
-            streak += length
-            isResting = streak > Limit.bulkBytes && (Limit.bulkPieceBytes..<buffer.count).contains(length)
+            noteRead(of: length)
             return write(bytes, to: sink)
         }
     }
+
+    mutating func noteRead(of length: Int) {
+        streak += length
+        isResting = streak > Limit.bulkBytes && (Limit.bulkPieceBytes..<Limit.chunkBytes).contains(length)
+    }
+
+    /// The other side has spoken, so this direction is no bulk stream any more.
+    mutating func endStreak() { (streak, isResting) = (0, false) }
 
     /// Writes what the sink takes now, and keeps the rest.
     mutating func write(_ bytes: UnsafeRawBufferPointer, to sink: Int32) -> Outcome {
@@ -117,7 +124,11 @@ extension Session {
 
     /// From now on nothing is said again to another server.
     func startTalking() {
-        if packet == .session, worker.keeper.keeps(self) { kept = KeptSession(plain: self) }
+        // The proxy beside the server follows the sessions that come to it from a pooler or another proxy.
+        if packet == .session, !isPooled, leg != .hop || worker.keeper.keeps(self) {
+            let followed = follow(startup: Array(received[..<packetLength]))
+            received[packetLength...].withUnsafeBytes(followed.notePassed)
+        }
         received = []
         stage = .relaying
     }
@@ -146,12 +157,12 @@ extension Session {
     // MARK: Talking
 
     func relayClient(_ ready: Readiness) {
-        if let kept { return kept.clientReady(ready) }
+        if let followed { return followed.clientReady(ready) }
         guard let server else { return }
         var outcome = Pipe.Outcome.goOn
         if ready.contains(.write), toClient.isBlocked { outcome = toClient.flush(to: client.fd) }
         if outcome == .goOn, ready.contains(.read), client.interest.contains(.read) {
-            (toClient.streak, toClient.isResting) = (0, false)
+            toClient.endStreak()
             toServer.isHeld = gate != nil
             outcome = toServer.move(
                 from: client.fd, to: server.fd, through: worker.buffer, count: worker.traffic.toServer)
@@ -164,12 +175,12 @@ extension Session {
     }
 
     func relayServer(_ ready: Readiness) {
-        if let kept { return kept.serverReady(ready) }
+        if let followed { return followed.serverReady(ready) }
         guard let server else { return }
         var outcome = Pipe.Outcome.goOn
         if ready.contains(.write), toServer.isBlocked { outcome = toServer.flush(to: server.fd) }
         if outcome == .goOn, ready.contains(.read), server.interest.contains(.read) {
-            (toServer.streak, toServer.isResting) = (0, false)
+            toServer.endStreak()
             toClient.isHeld = mustHoldReplies || gate != nil || login != nil
             outcome = toClient.move(
                 from: server.fd, to: client.fd, through: worker.buffer, count: worker.traffic.toClient)
@@ -193,11 +204,12 @@ extension Session {
         if toServer.isResting || toClient.isResting { endRestSoon() }
     }
 
-    private func endRestSoon() {
+    func endRestSoon() {
         guard restTimer == nil else { return }
         restTimer = worker.loop.after(Limit.rest) { [weak self] in
             guard let self else { return }
             (restTimer, toServer.isResting, toClient.isResting) = (nil, false, false)
+            if let followed { return followed.watch() }
             if stage == .relaying, server != nil { settle(.goOn) }
         }
     }

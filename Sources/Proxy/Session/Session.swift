@@ -34,6 +34,9 @@ final class Session {
         case negotiating
         /// The proxy shakes hands with the server, to learn its certificates.
         case handshaking
+        /// The proxy shakes hands with the client, and reads the first packet inside TLS. A server may be
+        /// connected already.
+        case decrypting
         /// The server has a plain client's first packet, and neither of the two has said more.
         case greeting
         case relaying
@@ -83,19 +86,27 @@ final class Session {
     var cancelled: ServerConnection?
     /// Servers that this one's cancel may be for and has not been to.
     var cancelling: [ProxyTarget] = []
-    var kept: KeptSession?
+    /// The server connection of the session that this session's cancel means, if this proxy follows that
+    /// session.
+    var cancelDestination: ServerConnection?
+    /// This is set while the proxy reads the session's messages.
+    var followed: FollowedSession?
     /// Set while this connection may carry the cancel of a held statement.
     var unread: UnreadConnections.Entry?
     /// Of a client that has come during a move: its connection slot, and the scopes in which it needs none.
     var slot: ConnectionSlots.Loan?
     var clearedScopes: [ConnectionSlots.Scope] = []
-    /// These are set where the proxy ends TLS.
+    /// These are set where the proxy terminates TLS.
     var clientTLS: TLSLeg?
     var serverTLS: TLSLeg?
-    /// The proxy has tried to end this session's TLS, and can't.
+    var greeting: TLSGreeting?
+    /// The client began with a TLS handshake, and the proxy has put a request for TLS before it in
+    /// `received`.
+    var isDirectTLS = false
+    /// The proxy has tried to terminate this session's TLS, and can't.
     var passesTLS = false
-    /// What the server sees of a connection that a relay has, since an upgrade.
-    var relayedFrom: SocketAddress?
+    /// The value of `seenAs`, once it has been looked up.
+    var knownSeenAs: SocketAddress?
     private var timer: TimerID?
     /// Set when the client first had to wait.
     var holdUntil: Deadline?
@@ -105,6 +116,7 @@ final class Session {
     var isUnfinished: Bool {
         switch stage {
         case .startup, .refusing, .challenged: !received.isEmpty
+        case .decrypting: greeting?.plain.isEmpty == false
         default: false
         }
     }
@@ -139,7 +151,7 @@ final class Session {
         (unread, slot) = (nil, nil)
         if stage != .signalling { withdrawCancel() }
         wantClient([])
-        dropKept()
+        unfollow()
         closeTLS(clientTLS.take(), on: client.fd, after: toClient)
         close(client.fd)
         closeServer()
@@ -153,9 +165,9 @@ final class Session {
     ///
     /// - Returns: true when the session was cut, false when it can wait for the next primary.
     func leaveTarget() -> Bool {
-        if let kept {
-            kept.loseServer()
-            return self.kept == nil
+        if let followed {
+            followed.loseServer()
+            return self.followed == nil
         }
         switch stage {
         case .relaying:
@@ -171,12 +183,13 @@ final class Session {
         case .cancelling, .signalling:
             end()
             return false
-        case .startup, .challenged, .waiting, .detached, .refusing, .leaving:
+        case .startup, .decrypting, .challenged, .waiting, .detached, .refusing, .leaving:
             closeServer()
             return false
         }
     }
 
+    /// This is for a session that the proxy does not read.
     /// Between two commands a client understands why its session ends. Elsewhere it would take the message
     /// for a part of the answer.
     private func sayFarewell() {
@@ -187,7 +200,7 @@ final class Session {
     // MARK: The client
 
     private func clientReady(_ ready: Readiness) {
-        if let kept { return kept.clientReady(ready) }
+        if let followed { return followed.clientReady(ready) }
         switch stage {
         case .relaying: relayClient(ready)
         case .greeting:
@@ -197,8 +210,8 @@ final class Session {
         // A client may close when it has said what it wants cancelled.
         case .cancelling, .signalling, .detached: wantClient([])
         case .startup, .challenged, .waiting, .connecting, .introducing, .negotiating, .handshaking,
-            .refusing:
-            readHandshake()
+            .decrypting, .refusing:
+            if greeting == nil { readHandshake() } else { readGreeting() }
         }
     }
 
@@ -224,7 +237,7 @@ final class Session {
         case .refusing(let refusal): answer(refusal)
         case .challenged(let nonce): examineHeader(nonce: nonce)
         case .cancelling, .signalling, .waiting, .connecting, .introducing, .negotiating, .handshaking,
-            .greeting, .relaying, .detached, .leaving:
+            .decrypting, .greeting, .relaying, .detached, .leaving:
             break
         }
     }
@@ -234,7 +247,7 @@ final class Session {
         case .incomplete: worker.noteUnfinished(self)
         case .invalid(let why): refuse(.protocolViolation(why))
         case .packet(var packet):
-            if packet.kind == .replication, worker.relaysReplication {
+            if packet.kind == .replication, worker.newestRoute?.relaysReplication == true {
                 packet = StartupPacket(kind: .session, length: packet.length)
             }
             (self.packet, packetLength) = (packet.kind, packet.length)
@@ -297,14 +310,15 @@ final class Session {
         case .signalling: readSignalled()
         case .relaying: relayServer(ready)
         // A server that speaks or closes before it was asked has nothing for the client.
-        case .startup: closeServer()
+        case .startup, .decrypting: closeServer()
         case .cancelling, .challenged, .waiting, .detached, .refusing, .leaving: break
         }
     }
 
     /// This is checked when there is a route, since a client may have come before the role was known.
     var isReplicationRole: Bool {
-        packet == .session && worker.replicationRole.map { StartupPacket.logsIn(as: $0, received) } == true
+        guard packet == .session, let role = worker.newestRoute?.replicationRole else { return false }
+        return StartupPacket.logsIn(as: role, received)
     }
 
     /// Passes on what the client sent; a request for encryption alone, since its answer decides how to go on.
@@ -313,6 +327,7 @@ final class Session {
     func serverConnected(having sent: Int = 0) {
         if packet.isCancel { return signal() }
         if isReplicationRole { return refuse(.replication) }
+        if packet == .tls, sent == 0, worker.tls.terminates(self) { treatDirectTLSAsRequested() }
         if packet == .tls { gate = FirstPacketGate() }
         guard packet == .encryptionRequest, let server else { return startRelaying(after: sent) }
         guard sent > 0 || (try? Sockets.write(server.fd, received.prefix(8))) == .bytes(8) else {
@@ -334,8 +349,11 @@ final class Session {
     }
 
     private func answered(_ byte: UInt8) {
-        if byte == UInt8(ascii: "S"), kept != nil || worker.keeper.endsTLS(of: self) { return shakeHands() }
-        if let kept { return kept.giveUp(.loginRefused) }
+        let needsTLS = followed != nil || greeting != nil
+        if byte == UInt8(ascii: "S"), needsTLS || worker.tls.terminates(self) { return shakeHands() }
+        if byte == UInt8(ascii: "N") { worker.tls.noteServerWithoutTLS() }
+        if needsTLS { return refuse(.certificateChanged) }
+        if isDirectTLS { return passTLSThrough() }
         unread = nil
         guard answerRequest(.encryptionRequest, byte) else { return }
         // The server accepted encryption or sent an error. Either way the rest is between client and server.
@@ -379,7 +397,7 @@ final class Session {
         abandonGate()
         concludeLogin()
         (holds, heldReply, leg, introduction) = ([:], nil, .direct, nil)
-        (target, relayedFrom) = (nil, nil)
+        (target, knownSeenAs) = (nil, nil)
         guard let server else { return }
         wantServer([])
         closeTLS(serverTLS.take(), on: server.fd, after: toServer)

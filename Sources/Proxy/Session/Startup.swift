@@ -35,7 +35,7 @@ struct StartupPacket: Equatable {
 
     /// What Postgres itself accepts (MAX_STARTUP_PACKET_LENGTH).
     static let limit = 10_000
-    private static let tlsHandshake: UInt8 = 0x16
+    static let tlsHandshake: UInt8 = 0x16
     private static let sslCode: UInt32 = 80_877_103
     private static let gssCode: UInt32 = 80_877_104
     static let sslRequest = [8, sslCode].flatMap(\.bigEndianBytes)
@@ -109,6 +109,9 @@ struct StartupPacket: Equatable {
             .last { texts[$0].elementsEqual(name.utf8) }.map { Array(texts[$0 + 1]) }
     }
 
+    /// The role of a session's packet. Servers cut names at 63 bytes.
+    static func user(in bytes: [UInt8]) -> [UInt8] { Array(value(of: "user", in: bytes)?.prefix(63) ?? []) }
+
     private static func uint32(_ bytes: [UInt8], at offset: Int) -> UInt32 {
         UInt32(bigEndianBytes: bytes[offset..<offset + 4])
     }
@@ -163,7 +166,7 @@ struct CancelRequest: Equatable {
 }
 
 /// Why a client is turned away, in the form of Postgres' own ErrorResponse.
-struct Refusal: Equatable {
+struct Refusal: Error, Equatable {
     /// The kind is nil for a client that had been admitted.
     let kind: RefusalKind?
     let state: String
@@ -189,6 +192,12 @@ struct Refusal: Equatable {
         kind: nil, state: "57P01",
         message: "terminating connection because the cluster's primary has changed",
         hint: "Reconnect. If a statement was running, it may or may not have taken effect.")
+
+    static let unreplicated = Refusal(
+        kind: nil, state: cut.state,
+        message: "terminating connection because a commit may not have reached the synchronous standbys",
+        hint: "A cancel request ended the commit's wait for them. Reconnect, and check whether the last "
+            + "statement took effect.")
 
     static let replication = Refusal(
         kind: .replication, state: "0A000",

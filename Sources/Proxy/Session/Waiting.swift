@@ -19,8 +19,11 @@ extension Session {
             clearedScopes = []
             return hold()
         }
-        if kept == nil, packet == .session, worker.keeper.keeps(self),
-            !worker.keeper.newcomers.admit(self, with: received)
+        if !asProbe, let certificate = worker.tls.freshCertificate(of: target, for: self) {
+            return greet(showing: certificate)
+        }
+        if followed == nil, let startup = packet == .session ? received : greeting?.login,
+            !worker.keeper.admits(self, with: startup)
         {
             hold()
             // Another session must try in its place.
@@ -91,6 +94,9 @@ extension Session {
         }
         if unread == nil, worker.keeper.mayFindCancel(in: self) {
             unread = .init(in: worker.cancelHandler.unread)
+        }
+        if let certificate = worker.tls.certificateDuringDrain(for: self) {
+            return greet(showing: certificate)
         }
         stage = .waiting
         worker.enqueue(self)

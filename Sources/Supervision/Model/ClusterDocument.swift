@@ -71,6 +71,8 @@ public struct ClusterDocument: RegisterDocument {
         var maximumReplayMilliseconds: Int64?
         /// Nil while `lease_expiry` is stop.
         var suspendsPrimary: Bool?
+        /// Nil while `proxy_tls` is passthrough.
+        var terminatesTLS: Bool?
 
         static func knows(_ field: String) -> Bool { Content.CodingKeys(stringValue: field) != nil }
     }
@@ -254,6 +256,11 @@ public struct ClusterDocument: RegisterDocument {
     public var keepsSessions: Bool {
         get { cell[0].keepsSessions ?? false }
         set { cell[0].keepsSessions = newValue ? true : nil }
+    }
+    /// The proxies terminate the TLS of their clients.
+    public var terminatesTLS: Bool {
+        get { cell[0].terminatesTLS ?? false }
+        set { cell[0].terminatesTLS = newValue ? true : nil }
     }
     /// Set in a standby cluster, until its first primary is open.
     public var source: StandbySource? {

@@ -8,6 +8,10 @@ extension Node {
     /// in a new term.
     public var servedEpoch: Term? { isOpen || writesSinceBefore ? view.lineage?.epoch : nil }
 
+    /// This primary takes no new clients because it is about to stop, and its open transactions may still
+    /// commit.
+    public var isDraining: Bool { drainsUntil != nil }
+
     /// Nil while the route is unknown: a restarted agent leaves clients where they are until it knows.
     func currentRoute() -> Route? {
         if view.refusesWrites, !drainsForDemotion {

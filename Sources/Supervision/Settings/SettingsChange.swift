@@ -25,6 +25,7 @@ public struct SettingsChange: Hashable, Codable, Sendable {
     /// In per cent; 0 turns it off.
     public var diskReadOnlyAt: Int?
     public var keepsSessions: Bool?
+    public var terminatesTLS: Bool?
     /// Postgres settings to set on all members.
     public var set: [PostgresSetting] = []
     /// Postgres settings that go back to the values in each member's own files.
@@ -109,7 +110,8 @@ extension Node {
     /// while the others still write under that lease.
     private func absence(for change: SettingsChange, _ document: ClusterDocument) -> String? {
         let isLonger = change.leaseMilliseconds.map { $0 > document.leaseMilliseconds } ?? false
-        let isNew = [SharedSetting.leaseExpiry, .maximumReplayTime].contains { $0.isChanged(by: change) }
+        let isNew = [SharedSetting.leaseExpiry, .maximumReplayTime, .proxyTLS]
+            .contains { $0.isChanged(by: change) }
         guard isNew || change.leaseMilliseconds != nil else { return nil }
         let absent = document.servers.map(\.id).filter { member in
             member != me && (report(of: member) == nil || isLonger && !isReachable(member))

@@ -14,6 +14,7 @@ public enum SharedSetting: String, CaseIterable, Sendable {
     case tuning = "tuning"
     case diskReadOnlyAt = "disk_read_only_at"
     case proxySessions = "proxy_sessions"
+    case proxyTLS = "proxy_tls"
 
     /// The name in the configuration file and in `matriarch config`.
     public var key: String { rawValue }
@@ -30,6 +31,7 @@ public enum SharedSetting: String, CaseIterable, Sendable {
         case .tuning: change.tuning != nil
         case .diskReadOnlyAt: change.diskReadOnlyAt != nil
         case .proxySessions: change.keepsSessions != nil
+        case .proxyTLS: change.terminatesTLS != nil
         }
     }
 
@@ -55,6 +57,7 @@ public enum SharedSetting: String, CaseIterable, Sendable {
         case .diskReadOnlyAt:
             if let limit = change.diskReadOnlyAt { document.diskReadOnlyAt = limit == 0 ? nil : limit }
         case .proxySessions: document.keepsSessions = change.keepsSessions ?? document.keepsSessions
+        case .proxyTLS: document.terminatesTLS = change.terminatesTLS ?? document.terminatesTLS
         }
     }
 
@@ -71,6 +74,7 @@ public enum SharedSetting: String, CaseIterable, Sendable {
         case .tuning: document.isTuned ? "auto" : "off"
         case .diskReadOnlyAt: document.diskReadOnlyAt.map { "\($0)%" } ?? "off"
         case .proxySessions: document.keepsSessions ? "keep" : "close"
+        case .proxyTLS: document.terminatesTLS ? "terminate" : "passthrough"
         }
     }
 }

@@ -183,13 +183,14 @@ final class ProxyLink {
         case .hold(let reason, _): return .hold(reason: reason)
         case .primary(let epoch, let host, let port, let validUntil):
             return self.order(epoch, host, port, validUntil, cutAt: validUntil + grace(for: purpose))
-        case .stay(let epoch, let host, let port, let until, _):
-            return self.order(epoch, host, port, BootClock.now(), cutAt: until)
+        case .stay(let epoch, let host, let port, let until, let isSwitchover):
+            return self.order(epoch, host, port, BootClock.now(), cutAt: until, isDraining: isSwitchover)
         }
     }
 
     private func order(
-        _ epoch: Term, _ host: String, _ port: Int, _ validUntil: Instant, cutAt: Instant
+        _ epoch: Term, _ host: String, _ port: Int, _ validUntil: Instant, cutAt: Instant,
+        isDraining: Bool = false
     ) -> ProxyDirective? {
         guard let address = address(host, port) else { return nil }
         let target = ProxyTarget(epoch: epoch, address: address)
@@ -199,6 +200,7 @@ final class ProxyLink {
         route.replicationRole = document?.credentials.replicationRole
         route.relaysReplication = document?.security?.access != nil
         route.keepsSessions = document?.keepsSessions == true
+        (route.terminatesTLS, route.isDraining) = (document?.terminatesTLS == true, isDraining)
         if let security = document?.security {
             route.rotations = Rotations(
                 secret: security.rotatedAt, password: security.operatorPasswordRevision)

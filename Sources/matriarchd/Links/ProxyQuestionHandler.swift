@@ -50,6 +50,7 @@ final class ProxyQuestionHandler: PeerService {
         case .port: answer(.port(node.configuration.peerProxyPort))
         case .client(let process): clients.find(process) { answer(.client($0)) }
         case .alone: answer(.alone(isAlone))
+        case .copies where isAlone: answer(.copied)
         case .copies: awaitReplication(answer)
         case .stalled where isAlone: answer(.stalled(false))
         case .stalled:
@@ -59,7 +60,7 @@ final class ProxyQuestionHandler: PeerService {
         case .mark where isAlone: answer(.alone(true))
         case .mark: audit.mark { answer(.marked($0, hosts: $1.sorted())) }
         case .admission(let role, let since):
-            guard let document = node.document, document.keepsSessions else {
+            guard let document = node.document, document.keepsSessions || document.terminatesTLS else {
                 return answer(.admission(historyEnd: nil, verifier: nil))
             }
             // The session itself finds out whether this primary has crashed since.
@@ -82,18 +83,23 @@ final class ProxyQuestionHandler: PeerService {
     private func mayAnswer(_ question: ProxyQuestion) -> Bool {
         if question.subject == .port || node.servedEpoch == question.epoch { return true }
         // Statements still run during a drain, so cancels must find them, and they may wait for a parked
-        // session. These answers release no reply.
+        // session. Commits still wait for the standbys then, so a write probe proves as much as before.
         switch question.subject {
         case .client, .admission: break
+        case .copies where node.isDraining: break
         default: return false
         }
         guard let document = node.document else { return false }
         return document.primary?.member == node.me && document.currentLineage?.epoch == question.epoch
     }
 
+    /// During a drain the write probe runs only while a held reply waits for it.
+    var wantsProbeInDrain: Bool { !waiting.isEmpty && node.isDraining }
+
     private func awaitReplication(_ answer: @escaping (ProxyAnswer) -> Void) {
         guard waiting.count < ProxyQuestionHandler.waitingLimit else { return }
         waiting.append((BootClock.now(), answer))
+        if wantsProbeInDrain { writeProbe.thread.want(true) }
         writeProbe.thread.wake()
     }
 

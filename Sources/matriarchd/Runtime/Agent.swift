@@ -141,7 +141,7 @@ final class Agent {
         rearm(for: node.nextWake)
         secrets?.follow(node.linkSecurity, committed: node.document)
         network.urgentPeers = node.urgentVoters.map(\.name)
-        writeProbe.thread.want(node.wantsWriteProbe)
+        writeProbe.thread.want(node.wantsWriteProbe || helpers.proxyHandler.wantsProbeInDrain)
         poller.lookClosely(node.wantsCloseLook)
         poller.note(isQuorum: node.document?.durability.isQuorum == true)
         poller.note(expectsSwitchover: node.document?.switchover != nil)

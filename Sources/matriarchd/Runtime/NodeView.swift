@@ -12,6 +12,7 @@ protocol NodeView: AnyObject {
     var document: ClusterDocument? { get }
     var openPrimary: MemberID? { get }
     var servedEpoch: Term? { get }
+    var isDraining: Bool { get }
     var life: StateSequence { get }
     /// What the node itself has for `matriarch doctor`.
     var findings: [Finding] { get }
@@ -50,6 +51,7 @@ final class LocalNode: NodeView {
     var document: ClusterDocument? { node.document }
     var openPrimary: MemberID? { node.openPrimary }
     var servedEpoch: Term? { node.servedEpoch }
+    var isDraining: Bool { node.isDraining }
     var life: StateSequence { node.life }
     var findings: [Finding] { node.leaseFinding.map { [$0] } ?? [] }
     func status() -> StatusReport { StatusPublisher.dated(node.status(at: BootClock.now())) }

@@ -4,14 +4,15 @@ import Postgres
 import Proxy
 import Supervision
 
-/// While sessions are kept: gives this node's proxy the servers' keys, and records what became of its
-/// sessions.
+/// Gives this node's proxy the servers' keys while it terminates TLS, and records what became of the sessions
+/// that it keeps.
 final class SessionWatch {
     private let node: any NodeView
     private let loop: EventLoop
     private let limit = BackgroundJob.Limit(1)
     /// What the keys were last written for; `isOn` is nil before the first look.
     private var written: (isOn: Bool?, committed: Int?, accepted: Int?)
+    private var keepsSessions = false
     private var failure: String?
     private var counted: (moved: UInt64, ended: [SessionObstacle: UInt64])?
     private var isCounting = false
@@ -24,7 +25,8 @@ final class SessionWatch {
     /// - Parameter accepted: the security part of the newest document, committed or not.
     func follow(_ document: ClusterDocument?, accepted: Security?) {
         guard let document, !limit.isReached else { return }
-        let isOn = document.keepsSessions
+        keepsSessions = document.keepsSessions
+        let isOn = keepsSessions || document.terminatesTLS
         let wanted = (
             Optional(isOn), isOn ? document.security?.revision : nil, isOn ? accepted?.revision : nil
         )
@@ -47,7 +49,7 @@ final class SessionWatch {
 
     /// Whether to sample the proxy now: the first switchover must find a sample to count from.
     func takeTurnToCount() -> Bool {
-        written.isOn == true && counted == nil && !exchange(&isCounting, with: true)
+        keepsSessions && counted == nil && !exchange(&isCounting, with: true)
     }
 
     /// Takes each sample of the proxy's counters.

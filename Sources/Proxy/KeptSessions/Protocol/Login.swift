@@ -1,75 +1,4 @@
-internal import CProxyTLS
-internal import Glibc
 internal import Platform
-
-extension [UInt8] {
-    mutating func wipe() {
-        withUnsafeMutableBytes { bytes in bytes.baseAddress.map { explicit_bzero($0, bytes.count) } ?? () }
-    }
-
-    fileprivate var base64: [UInt8] {
-        var text = [UInt8](repeating: 0, count: (count + 2) / 3 * 4 + 1)
-        let length = tls_encode_base64(self, count, &text)
-        return Array(text[..<length])
-    }
-}
-
-/// A key or a proof of SCRAM, which is wiped when it is released.
-///
-/// `@unchecked Sendable`: nothing changes it before that.
-final class ScramSecret: Hashable, @unchecked Sendable {
-    private(set) var bytes = [UInt8](repeating: 0, count: MessageCode.length)
-
-    init?(base64 text: ArraySlice<UInt8>) {
-        guard tls_load(),
-            text.withUnsafeBufferPointer({ tls_decode_digest($0.baseAddress, $0.count, &bytes) })
-        else { return nil }
-    }
-
-    deinit { bytes.wipe() }
-
-    var base64: [UInt8] { bytes.base64 }
-
-    static func == (left: ScramSecret, right: ScramSecret) -> Bool {
-        MessageCode.matches(left.bytes, right.bytes)
-    }
-
-    func hash(into hasher: inout Hasher) { hasher.combine(bytes.count) }
-}
-
-/// What Postgres stores of a password. It is not enough to log in.
-public struct Verifier: Hashable, Sendable {
-    let storedKey: ScramSecret
-    let serverKey: ScramSecret
-
-    /// For agents. The proxy, which has the clients' proofs, puts no key into a string: that can't be wiped.
-    ///
-    /// - Parameter text: the end of `rolpassword`, `StoredKey:ServerKey`.
-    public init?(_ text: String) { self.init(bytes: [UInt8](text)[...]) }
-
-    var text: String { String(decoding: storedKey.base64 + ":".utf8 + serverKey.base64, as: UTF8.self) }
-
-    init?(bytes: ArraySlice<UInt8>) {
-        let parts = bytes.split(separator: UInt8(ascii: ":"))
-        guard parts.count == 2, let stored = ScramSecret(base64: parts[0]),
-            let server = ScramSecret(base64: parts[1])
-        else { return nil }
-        (storedKey, serverKey) = (stored, server)
-    }
-}
-
-/// The codes of the Authentication message.
-private enum Request: UInt32 {
-    case accepted = 0
-    case mechanisms = 10
-    case challenge = 11
-    case signature = 12
-
-    init?(_ frame: Frame) { self.init(rawValue: UInt32(bigEndianBytes: frame.body.prefix(4))) }
-}
-
-private let comma = UInt8(ascii: ",")
-private let mechanism = [UInt8]("SCRAM-SHA-256")
 
 /// Watches the client's own login, and keeps what somebody on the line would know of a SCRAM exchange.
 struct FirstLogin: Sendable {
@@ -83,10 +12,10 @@ struct FirstLogin: Sendable {
     var canBeRepeated: Bool { !wasChallenged || proof != nil }
 
     mutating func take(fromServer frame: Frame) {
-        let request = Request(frame)
+        let request = AuthenticationRequest(frame)
         if request != .accepted { wasChallenged = true }
         if request == .mechanisms { isScram = true }
-        if request == .challenge, isScram { exchange += [comma] + frame.body.dropFirst(4) }
+        if request == .challenge, isScram { exchange += [SCRAM.comma] + frame.body.dropFirst(4) }
     }
 
     mutating func take(fromClient frame: Frame) {
@@ -94,11 +23,11 @@ struct FirstLogin: Sendable {
         guard isScram else { return }
         if exchange.isEmpty {
             let parts = frame.body.drop { $0 != 0 }.dropFirst(5)
-                .split(separator: comma, maxSplits: 2, omittingEmptySubsequences: false)
-            isScram = frame.body.starts(with: mechanism) && parts.count == 3
+                .split(separator: SCRAM.comma, maxSplits: 2, omittingEmptySubsequences: false)
+            isScram = frame.body.starts(with: SCRAM.mechanism) && parts.count == 3
             if isScram { exchange = Array(parts[2]) }
-        } else if let last = frame.body.lastIndex(of: comma) {
-            exchange += [comma] + frame.body[..<last]
+        } else if let last = frame.body.lastIndex(of: SCRAM.comma) {
+            exchange += [SCRAM.comma] + frame.body[..<last]
             (proof, isScram) = (ScramSecret(base64: frame.body[last...].dropFirst(3)), false)
         }
     }
@@ -125,7 +54,7 @@ struct RepeatedLogin {
     /// - Returns: the answer to an Authentication message, which may be empty.
     mutating func answer(_ frame: Frame) throws(SessionObstacle) -> [UInt8] {
         let data = Array(frame.body.dropFirst(4))
-        switch Request(frame) {
+        switch AuthenticationRequest(frame) {
         case .accepted where !isStranger && expectedSignature == nil:
             isAccepted = true
             return []
@@ -142,27 +71,22 @@ struct RepeatedLogin {
     }
 
     private mutating func begin(among offered: [ArraySlice<UInt8>]) throws(SessionObstacle) -> [UInt8] {
-        let plus = mechanism + "-PLUS".utf8
-        let isBound = !binding.isEmpty && offered.contains(plus[...])
+        let isBound = !binding.isEmpty && offered.contains(SCRAM.boundMechanism[...])
         guard isBound || !isStranger else { throw .loginRefused }
-        let header = [UInt8](isBound ? "p=tls-server-end-point,," : "n,,")
+        let header = isBound ? SCRAM.boundHeader : SCRAM.unboundHeader
         channel = header + (isBound ? binding : [])
-        let text = header + "n=,r=\(nonce)".utf8
-        return Frame("p", (isBound ? plus : mechanism) + [0] + UInt32(text.count).bigEndianBytes + text).bytes
+        let mechanism = isBound ? SCRAM.boundMechanism : SCRAM.mechanism
+        return SCRAM.firstMessage(mechanism, header + "n=,r=\(nonce)".utf8).bytes
     }
 
     private mutating func prove(to challenge: [UInt8]) throws(SessionObstacle) -> [UInt8] {
         guard challenge.starts(with: "r=\(nonce)".utf8) else { throw .loginRefused }
-        let final = [UInt8]("c=") + channel.base64 + [comma] + challenge.prefix { $0 != comma }
-        let exchange = [UInt8]("n=,r=\(nonce),") + challenge + [comma] + final
-        var proof = [UInt8](repeating: 0, count: MessageCode.length)
-        defer { proof.wipe() }
+        let final = [UInt8]("c=") + channel.base64 + [SCRAM.comma] + challenge.prefix { $0 != SCRAM.comma }
+        let exchange = [UInt8]("n=,r=\(nonce),") + challenge + [SCRAM.comma] + final
         guard let verifier, let firstProof = first.proof,
-            tls_prove_again(
-                verifier.storedKey.bytes, first.exchange, first.exchange.count, firstProof.bytes, exchange,
-                exchange.count, &proof)
+            let proof = verifier.proof(of: exchange, from: firstProof, of: first.exchange)
         else { throw .passwordChanged }
-        expectedSignature = MessageCode.of(exchange, key: verifier.serverKey.bytes) ?? []
-        return Frame("p", final + ",p=".utf8 + proof.base64).bytes
+        expectedSignature = verifier.signature(of: exchange)
+        return Frame("p", final + ",p=".utf8 + proof).bytes
     }
 }

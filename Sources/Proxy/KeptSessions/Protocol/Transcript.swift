@@ -1,6 +1,6 @@
 internal import Platform
 
-/// What the proxy knows of a session from the messages that it relays: whether all is answered, and the state
+/// What the proxy knows of a session from the messages that it relays, beyond their flow: the state
 /// that Postgres does not show (docs/internals/sessions.md: Following a session).
 struct Transcript {
     /// The unnamed statement.
@@ -13,20 +13,11 @@ struct Transcript {
         case lost
     }
 
-    var client = FrameReader()
-    var server = FrameReader()
-    /// Batches that ReadyForQuery has not answered. The login is the first. A Sync alone is no batch, since
-    /// Postgres ignores it during COPY.
-    var unanswered = 1
-    /// The client has sent messages that only a Sync completes.
-    var isBatchOpen = false
-    /// How many of those the server has yet to answer, and whether it has failed one and skips the others.
+    var flow = MessageFlow()
+    /// How many messages of the open batch the server has yet to answer.
     private(set) var openRequests = 0
+    /// The server has failed a message of the open batch, and skips the others.
     var isBatchFailed = false
-    /// The server has answered something since its last ReadyForQuery.
-    var hasAnswerBegun = false
-    /// Of the last ReadyForQuery; 0 during the login.
-    var status: UInt8 = 0
     var unnamed = Unnamed.none
     var prepared = PreparedStatements()
     var settings = SettingNames()
@@ -38,27 +29,16 @@ struct Transcript {
     var login = FirstLogin()
     /// The bodies of the newest ParameterStatus messages, by name.
     var parameters: [[UInt8]: [UInt8]] = [:]
-    /// The body of BackendKeyData.
-    var cancelKey: [UInt8] = []
     private(set) var needsLostStatement = false
 
     private var fromClient = FrameCollector()
     private var fromServer = FrameCollector()
     private var names = FrameCollector()
 
-    var isLoggedIn: Bool { status != 0 }
-    var isConfused: Bool { client.isLost || server.isLost || unanswered < 0 }
-
-    /// No transaction is open, and neither side owes anything.
-    var isIdle: Bool {
-        unanswered == 0 && status == UInt8(ascii: "I") && !isBatchOpen && !hasAnswerBegun
-            && client.isBetweenMessages && server.isBetweenMessages
-    }
-
     /// Whether a message has been collected in part, or an open batch answered in part.
     var isCollecting: Bool {
-        client.unfinished.map { "QBD".unicodeScalars.contains($0) || collects($0) } == true
-            || server.unfinished == "S" || openRequests > 0 && !isBatchFailed
+        flow.client.unfinished.map { "QBD".unicodeScalars.contains($0) || collects($0) } == true
+            || flow.server.unfinished == "S" || openRequests > 0 && !isBatchFailed
     }
 
     // MARK: The client
@@ -72,21 +52,21 @@ struct Transcript {
         while offset < bytes.count {
             if holding, !passingOne || offset > 0, mayBeginTransaction(bytes[offset]) { break }
             if use(by: Bytes(rebasing: bytes[offset...])) != .nothing { break }
-            if let piece = client.next(in: bytes, at: &offset) { take(client: piece) }
+            if let piece = flow.client.next(in: bytes, at: &offset) { take(client: piece) }
         }
         return offset
     }
 
     func mayBeginTransaction(_ type: UInt8) -> Bool {
-        guard client.isBetweenMessages, !isBatchOpen, !isConfused else { return false }
+        guard flow.client.isBetweenMessages, !flow.isBatchOpen, !flow.isConfused else { return false }
         if "dcfpSHX".utf8.contains(type) { return false }
-        return unanswered > 0 || status == UInt8(ascii: "I")
+        return flow.unanswered > 0 || flow.status == UInt8(ascii: "I")
     }
 
     private func collects(_ type: Unicode.Scalar) -> Bool {
         switch type {
         case "P", "C", "F": true
-        case "p": !isLoggedIn
+        case "p": !flow.isLoggedIn
         case "B", "D": unnamed == .lost || !namingStatements.isEmpty
         default: false
         }
@@ -118,9 +98,11 @@ struct Transcript {
     private mutating func noteNames(in piece: FrameReader.Piece) {
         let type = piece.type
         guard type == "B" || type == "D" || type == "P" || type == "C" else { return }
-        if piece.isFirst, piece.isLast { return prepared.take(client: type, piece.body, ahead: unanswered) }
+        if piece.isFirst, piece.isLast {
+            return prepared.take(client: type, piece.body, ahead: flow.unanswered)
+        }
         names.take(piece, limit: Limit.nameBytes)?.body.withUnsafeBytes {
-            prepared.take(client: type, $0, ahead: unanswered)
+            prepared.take(client: type, $0, ahead: flow.unanswered)
         }
     }
 
@@ -128,9 +110,9 @@ struct Transcript {
         scanner.take(piece, into: &settings)
         if piece.isLast, !scanner.changes.isEmpty, !isBatchFailed {
             let isQuery = piece.type == "Q"
-            let isAborted = status == UInt8(ascii: "E") && scanner.statementCount == 1
+            let isAborted = flow.status == UInt8(ascii: "E") && scanner.statementCount == 1
             prepared.take(
-                scanner, isQuery: isQuery, ahead: unanswered - (isQuery ? 1 : 0), isAborted: isAborted)
+                scanner, isQuery: isQuery, ahead: flow.unanswered - (isQuery ? 1 : 0), isAborted: isAborted)
         }
         guard piece.isLast, !scanner.executed.isEmpty else { return }
         for (name, calls) in namingStatements where scanner.executed.contains(SQLWord(name)) {
@@ -149,25 +131,19 @@ struct Transcript {
     }
 
     private mutating func count(_ type: Unicode.Scalar) {
+        if flow.count(type) { (openRequests, isBatchFailed) = (0, false) }
         switch type {
-        case "Q", "F":
-            closeBatch()
-            guard type == "Q" else { break }
+        case "Q":
             unnamed = .none
             prepared.forgetUnnamed()
-        case "S" where isBatchOpen: closeBatch()
         case "E":
-            (isBatchOpen, openRequests) = (true, openRequests + 1)
+            openRequests += 1
             if case .known(let body) = unnamed, body.count > Limit.executedStatementBytes {
                 unnamed = .unknown
             }
-        case "P", "B", "D", "C": (isBatchOpen, openRequests) = (true, openRequests + 1)
+        case "P", "B", "D", "C": openRequests += 1
         default: break
         }
-    }
-
-    private mutating func closeBatch() {
-        (unanswered, isBatchOpen, openRequests, isBatchFailed) = (unanswered + 1, false, 0, false)
     }
 
     private mutating func parsed(_ frame: Frame) {
@@ -201,20 +177,21 @@ struct Transcript {
 
     // MARK: The server
 
-    mutating func takeFromServer(_ bytes: Bytes) {
-        var offset = 0
-        while let piece = server.next(in: bytes, at: &offset) {
+    /// - Returns: the highest risk among these messages.
+    @discardableResult
+    mutating func takeFromServer(_ bytes: Bytes) -> ReplyRisk {
+        var (offset, risk) = (0, ReplyRisk.none)
+        while let piece = flow.server.next(in: bytes, at: &offset) {
+            let answered = flow.answered
+            risk = max(risk, flow.take(server: piece))
             switch piece.type {
-            case "Z": if piece.isLast { ready(piece.body.last ?? 0) }
-            case "A", "N": break
-            case "S", "R", "K":
-                if piece.type != "S" { hasAnswerBegun = true }
+            case "Z": if flow.answered > answered { prepared.batchAnswered() }
+            case "S", "R":
                 if let frame = fromServer.take(piece, limit: StartupPacket.limit) { take(server: frame) }
             case "E":
-                hasAnswerBegun = true
                 // The Parse may have failed, or was skipped.
                 if case .known = unnamed { unnamed = .unknown }
-                if unanswered == 0, isBatchOpen, piece.isLast { isBatchFailed = true }
+                if flow.unanswered == 0, flow.isBatchOpen, piece.isLast { isBatchFailed = true }
             case "t", "T", "n":
                 if prepared.awaitsDescription { describe(by: piece) }
                 answer(isComplete: piece.isLast && piece.type != "t")
@@ -222,14 +199,14 @@ struct Transcript {
                 if piece.isFirst, piece.body.first == UInt8(ascii: "D") { prepared.take(tag: piece.body) }
                 answer(isComplete: piece.isLast)
             case "1", "2", "3", "I", "s": answer(isComplete: piece.isLast)
-            default: hasAnswerBegun = true
+            default: break
             }
         }
+        return flow.server.isLost ? max(risk, .acknowledgement) : risk
     }
 
     private mutating func answer(isComplete: Bool) {
-        hasAnswerBegun = true
-        if isComplete, unanswered == 0, isBatchOpen { openRequests -= 1 }
+        if isComplete, flow.unanswered == 0, flow.isBatchOpen { openRequests -= 1 }
     }
 
     private mutating func describe(by piece: FrameReader.Piece) {
@@ -239,20 +216,8 @@ struct Transcript {
         }
     }
 
-    private mutating func ready(_ new: UInt8) {
-        if hasAnswerBegun {
-            unanswered -= 1
-            prepared.batchAnswered()
-        }
-        (status, hasAnswerBegun) = (new, false)
-    }
-
     private mutating func take(server frame: Frame) {
-        switch frame.type {
-        case "S": _ = note(parameter: frame)
-        case "K": cancelKey = frame.body
-        default: login.take(fromServer: frame)
-        }
+        if frame.type == "S" { _ = note(parameter: frame) } else { login.take(fromServer: frame) }
     }
 
     /// - Returns: whether the ParameterStatus is news to the client.
@@ -280,7 +245,7 @@ struct Transcript {
         if name == "standard_conforming_strings" {
             scanner.lexer.escapesEverywhere = parameter(name) == "off"
             // Statements that were sent ahead have been read by the former rule.
-            if isChange, unanswered > 1 { settings.hazards.insert(.unreadSQL) }
+            if isChange, flow.unanswered > 1 { settings.hazards.insert(.unreadSQL) }
         } else if name == "client_encoding" {
             scanner.lexer.hasAmbiguousBytes = ["SJIS", "SHIFT_JIS_2004", "BIG5", "GBK", "GB18030", "JOHAB"]
                 .contains(parameter(name))

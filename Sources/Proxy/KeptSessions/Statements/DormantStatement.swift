@@ -73,7 +73,7 @@ enum StatementUse: Equatable {
 extension Transcript {
     /// - Parameter bytes: begin with the message.
     func use(by bytes: Bytes) -> StatementUse {
-        guard !prepared.dormant.isEmpty, client.isBetweenMessages, !isBatchFailed,
+        guard !prepared.dormant.isEmpty, flow.client.isBetweenMessages, !isBatchFailed,
             let type = bytes.first.map(Unicode.Scalar.init), "BDPQ".unicodeScalars.contains(type)
         else { return .nothing }
         guard bytes.count >= 5 else { return .moreBytes }

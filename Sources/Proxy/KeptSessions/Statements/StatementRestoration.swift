@@ -39,13 +39,13 @@ struct StatementRestoration {
     init(_ statement: DormantStatement, after prefix: [UInt8], in transcript: Transcript)
         throws(SessionObstacle)
     {
-        (self.statement, ownsBatch) = (statement, !transcript.isBatchOpen)
+        (self.statement, ownsBatch) = (statement, !transcript.flow.isBatchOpen)
         isStandIn = statement.name.isEmpty
         if !prefix.isEmpty {
             let earlier = SQLStatement.all(
                 in: prefix, escapesEverywhere: transcript.scanner.lexer.escapesEverywhere)
             let (isIdle, mark) = (
-                transcript.status == UInt8(ascii: "I"), "savepoint \"\(Dialogue.statementName)\""
+                transcript.flow.status == UInt8(ascii: "I"), "savepoint \"\(Dialogue.statementName)\""
             )
             guard ownsBatch, isIdle || !earlier.contains(where: \.precedesSnapshot) else { throw .statement }
             epilogue = isIdle ? ["rollback"] : ["rollback to \(mark)", "release \(mark)"]

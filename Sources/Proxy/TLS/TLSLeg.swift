@@ -30,7 +30,12 @@ final class TLSLeg: @unchecked Sendable {
     /// A leg to a server.
     convenience init?(in room: Room) { self.init(tls_load() ? tls_connect() : nil, room) }
 
-    fileprivate init?(_ handle: OpaquePointer?, _ room: Room) {
+    /// A leg to a client.
+    convenience init?(showing certificate: ServerCertificate, allowsOlderTLS: Bool, in room: Room) {
+        self.init(tls_accept(certificate.handle, allowsOlderTLS), room)
+    }
+
+    private init?(_ handle: OpaquePointer?, _ room: Room) {
         guard let handle else { return nil }
         (self.handle, self.room) = (handle, room)
     }
@@ -38,6 +43,8 @@ final class TLSLeg: @unchecked Sendable {
     deinit { tls_free(handle) }
 
     var isEstablished: Bool { tls_is_established(handle) }
+    /// Whether the client has named the protocol of PostgreSQL by ALPN.
+    var hasAgreedOnProtocol: Bool { tls_has_protocol(handle) }
 
     /// The data that binds a SCRAM exchange to the server's certificate.
     var binding: [UInt8] {
@@ -68,14 +75,30 @@ final class TLSLeg: @unchecked Sendable {
         tls_close(handle, &output)
         return Bytes(output)
     }
+}
 
-    /// A leg to a client that shows the certificates of this leg's server; nil without that server's key.
-    func mirrored(by keys: ServerKeys) -> TLSLeg? { TLSLeg(tls_accept(keys.handle, handle), room) }
+/// A server's certificate with its chain and its key, which the proxy can show to clients.
+///
+/// `@unchecked Sendable`: it never changes, and OpenSSL lets several threads make connections from it.
+final class ServerCertificate: @unchecked Sendable {
+    fileprivate let handle: OpaquePointer
+    /// The data that binds a SCRAM exchange to this certificate.
+    let binding: [UInt8]
+
+    fileprivate init?(_ handle: OpaquePointer?) {
+        guard let handle else { return nil }
+        var binding = [UInt8](repeating: 0, count: Int(TLS_BINDING_BYTES))
+        let count = tls_identity_binding(handle, &binding)
+        (self.handle, self.binding) = (handle, Array(binding[..<count]))
+    }
+
+    deinit { tls_identity_free(handle) }
 }
 
 /// The private keys that the cluster's servers may have.
 final class ServerKeys {
-    fileprivate let handle: OpaquePointer
+    private let handle: OpaquePointer
+    private var lastShown: ServerCertificate?
 
     /// - Parameter text: in PEM form.
     init?(_ text: String) {
@@ -93,6 +116,18 @@ final class ServerKeys {
     deinit { tls_keys_free(handle) }
 
     func know(_ server: TLSLeg) -> Bool { tls_keys_know(handle, server.handle) }
+
+    /// The certificate that a server has shown; nil without its key.
+    func certificate(of server: TLSLeg) -> ServerCertificate? {
+        if let lastShown, tls_identity_is_of(lastShown.handle, server.handle) { return lastShown }
+        lastShown = ServerCertificate(tls_identity_of(handle, server.handle))
+        return lastShown
+    }
+
+    /// The first certificate in a PEM text, with the others as its chain; nil without its key.
+    func certificate(in text: String) -> ServerCertificate? {
+        ServerCertificate(tls_identity_read(handle, text, text.utf8.count))
+    }
 }
 
 extension Bytes {

@@ -1,11 +1,11 @@
 internal import Platform
 
-/// How the proxy comes to end a session's TLS. It shakes hands with the server first, and shows the client
-/// the server's own certificates, so that channel binding holds. Where it can't, TLS passes through.
+/// How a session makes the proxy's own TLS connection to its server. The client is then shown the server's
+/// own certificates, so that channel binding holds. Where the proxy lacks their key, TLS passes through.
 extension Session {
     /// The server has agreed to TLS.
     func shakeHands() {
-        guard let leg = TLSLeg(in: worker.keeper.room) else { return handshakeFailed() }
+        guard let leg = TLSLeg(in: worker.tls.room) else { return handshakeFailed() }
         (serverTLS, stage) = (leg, .handshaking)
         setTimer(.after(Limit.startup)) { $0.serverLost() }
         continueHandshake(leg, with: Bytes(start: nil, count: 0))
@@ -29,28 +29,25 @@ extension Session {
         }
         guard leg.isEstablished else { return }
         if let kept { return kept.logIn() }
-        guard let mirror = worker.keeper.tlsPolicy.flatMap({ leg.mirrored(by: $0.keys) }) else {
-            return handshakeFailed()
-        }
-        guard answerRequest(.encryptionRequest, UInt8(ascii: "S")) else { return }
-        clientTLS = mirror
-        beginTalk()
-        awaitStartup()
-        let greeted = KeptSession(greeting: self)
-        kept = greeted
-        greeted.takeEarlyBytes()
+        if greeting != nil { return relayLogin() }
+        guard let certificate = worker.tls.certificate(of: leg, at: target) else { return handshakeFailed() }
+        greet(showing: certificate)
     }
 
     private func handshakeFailed() {
         if let kept { return kept.giveUp(.loginRefused) }
-        worker.keeper.noteForeignCertificate(at: target)
-        passTLSThrough()
+        worker.tls.noteForeignCertificate(at: target)
+        if greeting == nil { passTLSThrough() } else { refuse(.certificateChanged) }
     }
 
     /// Begins again with another connection to the server, which shakes hands with the client itself.
     func passTLSThrough() {
-        if answeredRequests.contains(.encryptionRequest) { received = StartupPacket.sslRequest + received }
-        (kept, clientTLS, passesTLS) = (nil, nil, true)
+        if stage == .decrypting { received = StartupPacket.sslRequest + received }
+        if exchange(&isDirectTLS, with: false) {
+            received.removeFirst(StartupPacket.sslRequest.count)
+            (packet, packetLength, answeredRequests) = (.tls, received.count, [])
+        }
+        (greeting, clientTLS, passesTLS) = (nil, nil, true)
         connectAnew()
     }
 

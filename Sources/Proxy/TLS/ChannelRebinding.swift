@@ -1,0 +1,183 @@
+internal import Platform
+
+/// Carries a SCRAM login to a server whose certificate is not the one that the client was shown
+/// (docs/internals/proxy.md: Terminating TLS).
+///
+/// With channel binding the client signs the certificate that it saw, and the server would refuse that. So
+/// the proxy checks the client's binding itself, and signs the exchange again for the server's certificate.
+/// All other logins pass unchanged, unless the server is a stranger.
+struct ChannelRebinding {
+    private enum Step {
+        case mechanisms
+        case clientFirst
+        case challenge
+        case clientFinal
+        case signature
+        case done
+    }
+
+    /// The binding data of the certificate that the client saw, and of the server's.
+    private let shown: [UInt8]
+    private let actual: [UInt8]
+    /// The proxy does not have the server's key. Only SCRAM with channel binding can then prove that the
+    /// server belongs to the cluster, and before that the server must get no password and no statement.
+    private let isStranger: Bool
+    let user: [UInt8]
+
+    private var step = Step.mechanisms
+    private var unread: (client: [UInt8], server: [UInt8]) = ([], [])
+    /// The channel binding that the client's last message must repeat.
+    private var clientChannel: [UInt8] = []
+    /// The part of the AuthMessage that is the same for both sides.
+    private var common: [UInt8] = []
+    private var signatures: (expected: [UInt8], forClient: [UInt8])?
+    private var hasVerifier = false
+    private var verifier: Verifier?
+
+    /// The bytes to send, which the caller takes after each call.
+    var output: (toServer: [UInt8], toClient: [UInt8]) = ([], [])
+    /// The caller must ask for the role's verifier and reset this.
+    var wantsVerifier = false
+    var isDone: Bool { step == .done }
+
+    init(shown: [UInt8], actual: [UInt8], isStranger: Bool, user: [UInt8]) {
+        (self.shown, self.actual, self.isStranger, self.user) = (shown, actual, isStranger, user)
+    }
+
+    mutating func take(fromClient bytes: Bytes) throws(Refusal) {
+        unread.client += bytes
+        try advance()
+    }
+
+    mutating func take(fromServer bytes: Bytes) throws(Refusal) {
+        unread.server += bytes
+        try advance()
+    }
+
+    /// - Parameter verifier: nil if the role has no SCRAM password, so that the login must fail.
+    mutating func take(_ verifier: Verifier?) throws(Refusal) {
+        (self.verifier, hasVerifier) = (verifier, true)
+        try advance()
+    }
+
+    private mutating func advance() throws(Refusal) {
+        while !isDone {
+            if let frame = Self.takeFrame(from: &unread.server) {
+                output.toClient += try translate(fromServer: frame).bytes
+            } else if step == .clientFirst || step == .clientFinal && hasVerifier,
+                let frame = Self.takeFrame(from: &unread.client)
+            {
+                output.toServer += try translate(fromClient: frame).bytes
+            } else {
+                guard max(unread.client.count, unread.server.count) > Limit.handshakeBytes else { return }
+                throw .protocolViolation("a message of the login is too long")
+            }
+        }
+        output.toServer += unread.client
+        output.toClient += unread.server
+    }
+
+    private static func takeFrame(from bytes: inout [UInt8]) -> Frame? {
+        guard bytes.count >= 5 else { return nil }
+        let end = max(5, 1 + Int(UInt32(bigEndianBytes: bytes[1..<5])))
+        guard bytes.count >= end else { return nil }
+        defer { bytes.removeFirst(end) }
+        return Frame(Unicode.Scalar(bytes[0]), Array(bytes[5..<end]))
+    }
+
+    /// Leaves the rest of the login to the client and the server.
+    private mutating func passUnchanged(_ frame: Frame) throws(Refusal) -> Frame {
+        if isStranger { throw .certificateChanged }
+        step = .done
+        return frame
+    }
+
+    private mutating func translate(fromServer frame: Frame) throws(Refusal) -> Frame {
+        if "ENv".unicodeScalars.contains(frame.type) { return frame }
+        let data = frame.body.dropFirst(4)
+        switch (step, frame.type == "R" ? AuthenticationRequest(frame) : nil) {
+        case (.mechanisms, .mechanisms) where data.split(separator: 0).contains(SCRAM.boundMechanism[...]):
+            step = .clientFirst
+            return frame
+        case (.mechanisms, _): return try passUnchanged(frame)
+        case (.challenge, .challenge):
+            (common, step) = (common + [SCRAM.comma] + data + [SCRAM.comma], .clientFinal)
+            return frame
+        case (.signature, .signature):
+            guard let signatures, let given = ScramSecret(base64: data.dropFirst(2)),
+                MessageCode.matches(given.bytes, signatures.expected)
+            else { throw .certificateChanged }
+            step = .done
+            return Frame("R", frame.body.prefix(4) + "v=".utf8 + signatures.forClient.base64)
+        default: throw .certificateChanged
+        }
+    }
+
+    private mutating func translate(fromClient frame: Frame) throws(Refusal) -> Frame {
+        guard frame.type == "p" else { throw .protocolViolation("expected a SASL response") }
+        return step == .clientFirst ? try translateFirst(frame) : try translateFinal(frame)
+    }
+
+    private mutating func translateFirst(_ frame: Frame) throws(Refusal) -> Frame {
+        let mechanism = frame.body.prefix { $0 != 0 }
+        let text = frame.body.dropFirst(mechanism.count + 5)
+        let isBound = mechanism.elementsEqual(SCRAM.boundMechanism)
+        let header = isBound ? SCRAM.boundHeader : SCRAM.unboundHeader
+        guard text.starts(with: header), isBound || isStranger else { return try passUnchanged(frame) }
+        (clientChannel, common) = (header + (isBound ? shown : []), Array(text.dropFirst(header.count)))
+        (step, wantsVerifier) = (.challenge, true)
+        return SCRAM.firstMessage(SCRAM.boundMechanism, SCRAM.boundHeader + common)
+    }
+
+    private mutating func translateFinal(_ frame: Frame) throws(Refusal) -> Frame {
+        let channel = [UInt8]("c=") + clientChannel.base64
+        guard frame.body.starts(with: channel + [SCRAM.comma]) else { throw .channelBinding }
+        guard let last = frame.body.lastIndex(of: SCRAM.comma),
+            let proof = ScramSecret(base64: frame.body[last...].dropFirst(3))
+        else { throw .protocolViolation("malformed SCRAM message") }
+        let final = [UInt8]("c=") + (SCRAM.boundHeader + actual).base64 + frame.body[channel.count..<last]
+        let (signed, wanted) = (common + frame.body[..<last], common + final)
+        step = .signature
+        guard let verifier = verifier.take(), let again = verifier.proof(of: wanted, from: proof, of: signed)
+        else {
+            // The password is wrong. The server refuses the client's own proof, and logs that as usual.
+            return Frame("p", final + frame.body[last...])
+        }
+        signatures = (verifier.signature(of: wanted), verifier.signature(of: signed))
+        return Frame("p", final + ",p=".utf8 + again)
+    }
+}
+
+extension Refusal {
+    static let certificateChanged = Refusal(
+        kind: .noServer, state: "57P03",
+        message: "the server's TLS certificate changed while this connection was being opened",
+        hint: "Try again.")
+
+    /// This is the error that Postgres itself sends in that case.
+    fileprivate static let channelBinding = Refusal(
+        kind: .malformed, state: "28000", message: "SCRAM channel binding check failed", hint: nil)
+}
+
+extension FollowedSession {
+    /// Gives the rebinding its input, and passes on what comes out.
+    func rebind(_ step: (inout ChannelRebinding) throws(Refusal) -> Void) throws(Stop) {
+        guard var current = rebinding.take() else { return }
+        do { try step(&current) } catch { throw .refused(error) }
+        let (toServer, toClient) = exchange(&current.output, with: ([], []))
+        if exchange(&current.wantsVerifier, with: false) { askForVerifier(of: current.user) }
+        if !current.isDone { rebinding = current }
+        if !toServer.isEmpty { try toServer.lend { bytes throws(Stop) in try write(toServer: bytes) } }
+        if !toClient.isEmpty { try toClient.lend { bytes throws(Stop) in try take(fromServer: bytes) } }
+    }
+
+    private func askForVerifier(of role: [UInt8]) {
+        let epoch = worker.primaryRoute?.target.epoch ?? 0
+        worker.keeper.ask(role: role, since: epoch, at: epoch) { [weak self] admission in
+            self?.perform { () throws(Stop) in
+                guard let admission else { throw .refused(.certificateChanged) }
+                try self?.rebind { rebinding throws(Refusal) in try rebinding.take(admission.verifier) }
+            }
+        }
+    }
+}

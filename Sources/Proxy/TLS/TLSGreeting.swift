@@ -1,0 +1,142 @@
+internal import Platform
+
+/// The state of a client whose TLS the proxy terminates, from the handshake until a server gets its login.
+struct TLSGreeting {
+    let certificate: ServerCertificate
+    /// This is set if the proxy shakes hands only to tell the client why it is refused.
+    let refusal: Refusal?
+    /// Once the proxy has answered the client's hello, it can no longer pass TLS through.
+    var hasAnsweredHello = false
+    /// What the client has sent inside TLS.
+    var plain: [UInt8] = []
+    /// The client's first packet, once that is complete and is a login.
+    var login: [UInt8]?
+}
+
+/// How a session shakes hands with its client, and reads the first packet inside TLS.
+extension Session {
+    /// Whether the client has asked for TLS, and nobody has begun a handshake with it yet.
+    var wantsTLS: Bool {
+        followed == nil && clientTLS == nil && (packet == .encryptionRequest || packet == .tls)
+    }
+
+    /// Makes a hello that came without a request for TLS look like one whose request has been answered.
+    func treatDirectTLSAsRequested() {
+        guard received.first == StartupPacket.tlsHandshake else { return }
+        received = StartupPacket.sslRequest + received
+        (packet, packetLength, isDirectTLS) = (.encryptionRequest, StartupPacket.sslRequest.count, true)
+        answeredRequests.append(.encryptionRequest)
+    }
+
+    /// Agrees to TLS. The session may or may not have a server at this point.
+    func greet(showing certificate: ServerCertificate, toRefuse refusal: Refusal? = nil) {
+        // For a login, only the server knows whether it allows an older version of TLS.
+        guard let leg = TLSLeg(showing: certificate, allowsOlderTLS: refusal != nil, in: worker.tls.room)
+        else {
+            return end()
+        }
+        treatDirectTLSAsRequested()
+        guard answerRequest(.encryptionRequest, UInt8(ascii: "S")) else { return }
+        (clientTLS, stage) = (leg, .decrypting)
+        greeting = TLSGreeting(certificate: certificate, refusal: refusal)
+        if refusal == nil { awaitStartup() }
+        wantClient(.read)
+        let early = exchange(&received, with: [])
+        if !early.isEmpty { early.withUnsafeBytes(decryptGreeting) }
+    }
+
+    func readGreeting() {
+        switch try? Sockets.read(client.fd, into: worker.buffer) {
+        case .bytes(let count): decryptGreeting(Bytes(rebasing: worker.buffer[..<count]))
+        case .wouldBlock: return
+        case .closed, nil: end()
+        }
+    }
+
+    private func decryptGreeting(_ bytes: Bytes) {
+        guard let tls = clientTLS, let before = greeting else { return }
+        let step = tls.decrypt(bytes)
+        if !before.hasAnsweredHello {
+            received += bytes
+            guard received.count + StartupPacket.sslRequest.count < Limit.handshakeBytes else { return end() }
+            // The client may lack TLS 1.3.
+            if step.hasFailed, before.refusal == nil { return passTLSThrough() }
+            if !step.answer.isEmpty {
+                greeting?.hasAnsweredHello = true
+                received = []
+            }
+        }
+        // A socket that has carried so little has room for the answer.
+        guard
+            step.answer.isEmpty || (try? Sockets.write(client.fd, step.answer)) == .bytes(step.answer.count),
+            !step.hasFailed
+        else { return end() }
+        greeting?.plain += step.plain
+        if before.plain.count + step.plain.count >= Limit.handshakeBytes { wantClient([]) }
+        if stage == .decrypting { examineGreeting(isClosed: step.isClosed) } else if step.isClosed { end() }
+    }
+
+    private func examineGreeting(isClosed: Bool) {
+        guard let greeting else { return }
+        switch StartupPacket.parse(greeting.plain) {
+        case .incomplete where isClosed:
+            // The readiness probe learns in this way that no server was behind its handshake.
+            let waited = holdUntil != nil && worker.openPrimary == nil
+            let refusal = greeting.refusal ?? (waited ? .nowhere(worker.purpose, worker.holdReason) : nil)
+            if let refusal { tell(refusal) } else { end() }
+        case .incomplete: worker.noteUnfinished(self)
+        case .invalid(let why): refuse(.protocolViolation(why))
+        // Postgres requires this too, so that a client of another protocol can't be led to it.
+        case .packet where isDirectTLS && clientTLS?.hasAgreedOnProtocol != true:
+            refuse(.protocolViolation("a direct TLS connection must use the ALPN protocol \"postgresql\""))
+        case .packet(let first):
+            let bytes = Array(greeting.plain[..<first.length])
+            if case .cancel(let request) = first.kind {
+                closeServer()
+                (received, packet, self.greeting) = (bytes, first.kind, nil)
+                return cancel(request)
+            }
+            guard first.kind == .session || first.kind == .replication else {
+                return refuse(.protocolViolation("this kind of request is not accepted inside TLS"))
+            }
+            if let refusal = greeting.refusal { return tell(refusal) }
+            self.greeting?.login = bytes
+            unread = nil
+            findServerForLogin(bytes)
+        }
+    }
+
+    private func findServerForLogin(_ startup: [UInt8]) {
+        let isOpen = worker.directive.target(forNewSessionsAt: BootClock.now()) != nil
+        let mayEnter = arrival != nil || isOpen && !worker.keeper.bars(self)
+        if serverTLS != nil, mayEnter, worker.keeper.admits(self, with: startup) { return relayLogin() }
+        closeServer()
+        setTimer(nil)
+        (received, packet, stage) = (StartupPacket.sslRequest, .encryptionRequest, .waiting)
+        tryConnect()
+    }
+
+    /// Sends the client's login to a server with which the proxy has completed its own handshake.
+    func relayLogin() {
+        guard let serverTLS, let greeting = greeting.take(), let startup = greeting.login else { return }
+        let isStranger = worker.tls.certificate(of: serverTLS, at: target) == nil
+        if isStranger { worker.tls.noteForeignCertificate(at: target) }
+        beginTalk()
+        (received, packet) = ([], .session)
+        if leg != .hop { login = LoginWatch(isEncrypted: false) }
+        let (followed, shown, actual) = (
+            follow(startup: startup), greeting.certificate.binding, serverTLS.binding
+        )
+        followed.perform { () throws(FollowedSession.Stop) in
+            try followed.send(toServer: startup)
+            if isStranger || shown != actual {
+                followed.rebinding = ChannelRebinding(
+                    shown: shown, actual: actual, isStranger: isStranger,
+                    user: StartupPacket.user(in: startup))
+            }
+            try Array(greeting.plain[startup.count...]).lend { bytes throws(FollowedSession.Stop) in
+                if !bytes.isEmpty { try followed.take(fromClient: bytes) }
+            }
+        }
+    }
+}
