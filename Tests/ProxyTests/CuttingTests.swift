@@ -61,19 +61,25 @@ struct CuttingTests {
         #expect(try proxy.state().cut == 10)
     }
 
-    @Test func betweenTwoCommandsTheClientIsToldWhy() throws {
-        let proxy = try RunningProxy()
-        let backend = try Backend()
-        try proxy.route(backend)
-        let ready: [UInt8] = [UInt8(ascii: "Z"), 0, 0, 0, 5, UInt8(ascii: "I")]
-        let (idle, busy) = (try session(proxy, backend), try session(proxy, backend))
-        try idle.server.send([1, 2] + ready)
-        try busy.server.send(ready + [UInt8(ascii: "D")])
-        #expect(try idle.client.receive(8) == [1, 2] + ready)
-        #expect(try busy.client.receive(7).last == UInt8(ascii: "D"))
+    @Test(arguments: [false, true])
+    func betweenTwoMessagesTheClientIsToldWhy(isInsideMessage: Bool) throws {
+        let talk = try FollowedTalk()
+        try talk.query()
+        try talk.expectPassed(Reply.row + Reply.row.prefix(isInsideMessage ? 6 : 0))
+        try talk.proxy.directive("hold reason=the primary is gone")
+        #expect(try talk.client.receiveToEnd() == (isInsideMessage ? [] : Refusal.cut.bytes))
+    }
+
+    @Test(arguments: [false, true])
+    func betweenTwoCommandsAPoolersClientIsToldWhy(isBusy: Bool) throws {
+        let pooler = try Backend()
+        let proxy = try RunningProxy(pooler: pooler.port)
+        try proxy.route(pooler)
+        let (talk, replies) = (try session(proxy, pooler), Reply.idle + (isBusy ? Reply.row : []))
+        try talk.server.send(replies)
+        #expect(try talk.client.receive(replies.count) == replies)
         try proxy.directive("hold reason=the primary is gone")
-        #expect(Packet.error(try idle.client.receiveToEnd())["C"] == "57P01")
-        #expect(try busy.client.receiveToEnd() == [])
+        #expect(try talk.client.receiveToEnd() == (isBusy ? [] : Refusal.cut.bytes))
     }
 
     @Test func aLowerEpochIsIgnored() throws {

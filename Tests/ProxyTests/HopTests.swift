@@ -34,8 +34,9 @@ struct HopTests {
     private func admit(_ client: Wire, at backend: Backend) throws -> Ends {
         let server = try backend.accept()
         #expect(try server.receive(Packet.startup().count) == Packet.startup())
-        try server.send([9])
-        #expect(try client.receive(1) == [9])
+        let accepted = Frame("R", [0, 0, 0, 0]).bytes
+        try server.send(accepted)
+        #expect(try client.receive(accepted.count) == accepted)
         return (client, server)
     }
 
@@ -206,7 +207,7 @@ struct HopTests {
         let old = try backend.accept()
         _ = try old.receive(Packet.startup().count)
         try last.order(.directive(.hold(reason: "a switchover")))
-        #expect(try established.client.receiveToEnd() == [])
+        #expect(try established.client.receiveToEnd() == Refusal.cut.bytes)
         try waitUntil("the client without an answer is held") { try first.state().held == 1 }
         let (next, beside) = (try Backend(), try RunningProxy())
         try Hops.writeClasses(in: beside.directory)
@@ -237,10 +238,10 @@ struct HopTests {
         let signalled = try backend.accept()
         #expect(try signalled.receive(16) == Packet.cancel)
         signalled.close()
-        try victim.server.send([1])
+        try victim.server.send(Reply.commit)
         #expect(victim.client.isQuiet(milliseconds: 100))
         try answer(last, .copies, .copied)
-        #expect(try victim.client.receive(1) == [1])
+        #expect(try victim.client.receive(Reply.commit.count) == Reply.commit)
     }
 
     /// The cancel takes either path, and a session of each path is touched.
@@ -260,10 +261,12 @@ struct HopTests {
         #expect(server.isQuiet(milliseconds: 100))
         try answer(byHop ? last : first, .mark, .marked(5, hosts: ["127.0.0.1", "127.128.0.4"]))
         #expect(try server.receive(38) == TLSRecords.data(33))
-        for victim in [aliased, direct] { try victim.server.send([1]) }
+        for victim in [aliased, direct] { try victim.server.send(Reply.commit) }
         server.close()
         let ports = Set([aliased, direct].compactMap { Sockets.peerAddress($0.server.fd)?.port })
         for proxy in [first, last] { try answer(proxy, .touched(since: 5), .touched(ports)) }
-        for victim in [aliased, direct] { #expect(try victim.client.receiveToEnd() == []) }
+        for victim in [aliased, direct] {
+            #expect(try victim.client.receiveToEnd() == Refusal.unreplicated.bytes)
+        }
     }
 }

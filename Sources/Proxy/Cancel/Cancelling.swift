@@ -56,10 +56,15 @@ extension Session {
         }
     }
 
+    /// A key that the client has encrypted goes to Postgres encrypted too. Other proxies take it only in
+    /// clear.
+    var sendsCancelInsideTLS: Bool { clientTLS != nil && (cancelled != nil || target?.isStandby == true) }
+
     func signal() {
         // A standby may have become the primary since it was chosen, and commits there wait for standbys.
         guard let server, let target, !target.isStandby || worker.current(target) == target,
-            (try? Sockets.write(server.fd, received)) == .bytes(received.count)
+            received.withUnsafeBytes({ toServer.write($0, to: server.fd, through: serverTLS) }) == .goOn,
+            !toServer.isBlocked
         else { return signalLost() }
         stage = .signalling
         let limit = target.isStandby ? Limit.connect : Limit.startup

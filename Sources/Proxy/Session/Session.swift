@@ -325,12 +325,16 @@ final class Session {
     ///
     /// - Parameter sent: how many bytes of `received` the other side has already.
     func serverConnected(having sent: Int = 0) {
-        if packet.isCancel { return signal() }
+        if packet.isCancel { return sendsCancelInsideTLS ? requestTLS() : signal() }
         if isReplicationRole { return refuse(.replication) }
         if packet == .tls, sent == 0, worker.tls.terminates(self) { treatDirectTLSAsRequested() }
         if packet == .tls { gate = FirstPacketGate() }
-        guard packet == .encryptionRequest, let server else { return startRelaying(after: sent) }
-        guard sent > 0 || (try? Sockets.write(server.fd, received.prefix(8))) == .bytes(8) else {
+        if packet == .encryptionRequest { requestTLS(isSent: sent > 0) } else { startRelaying(after: sent) }
+    }
+
+    private func requestTLS(isSent: Bool = false) {
+        let request = StartupPacket.sslRequest
+        guard let server, isSent || (try? Sockets.write(server.fd, request)) == .bytes(request.count) else {
             return serverLost()
         }
         stage = .negotiating
@@ -349,6 +353,7 @@ final class Session {
     }
 
     private func answered(_ byte: UInt8) {
+        if packet.isCancel { return byte == UInt8(ascii: "S") ? shakeHands() : signal() }
         let needsTLS = followed != nil || greeting != nil
         if byte == UInt8(ascii: "S"), needsTLS || worker.tls.terminates(self) { return shakeHands() }
         if byte == UInt8(ascii: "N") { worker.tls.noteServerWithoutTLS() }

@@ -175,7 +175,8 @@ extension FollowedSession {
         let epoch = worker.primaryRoute?.target.epoch ?? 0
         worker.keeper.ask(role: role, since: epoch, at: epoch) { [weak self] admission in
             self?.perform { () throws(Stop) in
-                guard let admission else { throw .refused(.certificateChanged) }
+                // An agent that gives out no verifiers knows of no history either.
+                guard let admission, admission.historyEnd != nil else { throw .refused(.certificateChanged) }
                 try self?.rebind { rebinding throws(Refusal) in try rebinding.take(admission.verifier) }
             }
         }

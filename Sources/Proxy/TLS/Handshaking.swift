@@ -28,6 +28,7 @@ extension Session {
             return serverLost()
         }
         guard leg.isEstablished else { return }
+        if packet.isCancel { return signal() }
         if let kept { return kept.logIn() }
         if greeting != nil { return relayLogin() }
         guard let certificate = worker.tls.certificate(of: leg, at: target) else { return handshakeFailed() }
@@ -35,6 +36,7 @@ extension Session {
     }
 
     private func handshakeFailed() {
+        if packet.isCancel { return serverLost() }
         if let kept { return kept.giveUp(.loginRefused) }
         worker.tls.noteForeignCertificate(at: target)
         if greeting == nil { passTLSThrough() } else { refuse(.certificateChanged) }

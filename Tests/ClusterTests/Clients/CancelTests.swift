@@ -13,6 +13,8 @@ extension RealPostgres {
         private static let newest = CancellingClient(
             manner: [17: "libpq", 18: "libpq 3.2"][min(ChosenPostgres.major, 18)] ?? "split=8")
 
+        private static let passthrough = ["replication_certificates": "offer", "proxy_tls": "passthrough"]
+
         private static var clients: [CancellingClient] {
             let protocolVersion = ChosenPostgres.major >= 18 ? "3.2" : ""
             let manners = [
@@ -26,9 +28,9 @@ extension RealPostgres {
 
         @Test(
             "A commit that is cancelled while no standby gets WAL is not acknowledged and then lost",
-            .tags(.story))
-        func cancelledCommitAndFailover() throws {
-            try Self.withCluster { cluster, primary in
+            .tags(.story), arguments: ["terminate", "passthrough"])
+        func cancelledCommitAndFailover(mode: String) throws {
+            try Self.withCluster(settings: ["proxy_tls": mode]) { cluster, primary in
                 _ = try primary.stopWalsenders()
                 let told = try Self.newest.cancel(
                     "insert into t values (1)", waitingFor: "SyncRep", at: primary.entrance,
@@ -39,11 +41,12 @@ extension RealPostgres {
                 let rows = try Session(others[0].entrance, within: .seconds(30)).value(
                     "select count(*) from t")
                 #expect(rows == "0")
-                #expect(told == "closed")
+                #expect(told == (mode == "terminate" ? "error 57P01" : "closed"))
             }
         }
 
-        @Test("Every kind of cancel works through any two nodes, and spares the other sessions", .tags(.slow))
+        @Test(
+            "Every kind of cancel passes through any two nodes, and spares other sessions", .tags(.slow))
         func everyKind() throws {
             try Self.withCluster { cluster, primary in
                 let endpoints = cluster.entrances
@@ -111,9 +114,11 @@ extension RealPostgres {
             }
         }
 
-        @Test("Where the proxies end TLS, a cancelled commit is not acknowledged either", .tags(.sessions))
-        func keptSessions() throws {
-            try Self.withCluster(settings: ["proxy_sessions": "keep"]) { cluster, primary in
+        @Test(
+            "Where the proxies terminate TLS, no cancelled commit is acknowledged", .tags(.sessions),
+            arguments: [["proxy_sessions": "keep", "proxy_tls": "passthrough"], [:]])
+        func terminated(settings: [String: String]) throws {
+            try Self.withCluster(settings: settings) { cluster, primary in
                 let endpoints = cluster.entrances
                 let ways = Self.clients.enumerated().map { ($1, endpoints[$0 % 3], endpoints[$0 / 2 % 3]) }
                 for (client, endpoint, other) in ways {
@@ -124,10 +129,41 @@ extension RealPostgres {
                 let walsenders = try primary.stopWalsenders()
                 for (client, endpoint, other) in ways {
                     let told = try client.cancel(
-                        "insert into t values (1)", waitingFor: "SyncRep", at: endpoint, through: other)
-                    #expect(told == "closed", "\(client)")
+                        "set client_min_messages = error; insert into t values (1)", waitingFor: "SyncRep",
+                        at: endpoint, through: other)
+                    #expect(told == "error 57P01", "\(client)")
                 }
                 for process in walsenders { Processes.signal(SIGCONT, process) }
+            }
+        }
+
+        @Test(
+            "In a stall, cancels hold no other session, and pg_cancel_backend() acknowledges nothing",
+            .tags(.slow), arguments: [false, true])
+        func stalledNeighbours(rulesNameAddresses: Bool) throws {
+            try Self.withCluster(settings: [:]) { cluster, primary in
+                if rulesNameAddresses { try cluster.setRulesThatNameAddresses() }
+                let endpoints = cluster.entrances
+                // Each statement is still running when a cancel comes, and a held reply would end its
+                // session.
+                let spin = "do $$ begin while clock_timestamp() < now() + '1 s' loop end loop; end $$"
+                let reader = try Reader(at: cluster.others(than: primary)[0].entrance, spin)
+                let walsenders = try primary.stopWalsenders()
+                defer { for process in walsenders { Processes.signal(SIGCONT, process) } }
+                for (endpoint, other) in zip(endpoints, endpoints.reversed()) {
+                    let told = try Self.newest.cancel(
+                        "select pg_sleep(100)", waitingFor: "PgSleep", at: endpoint, through: other)
+                    #expect(told == "error 57014")
+                }
+                // This cancels the agent's write probe too, again and again.
+                let waiting =
+                    "select pg_cancel_backend(pid) from pg_stat_activity where wait_event = "
+                    + "'SyncRep'"
+                let canceller = try Reader(at: primary.database, waiting + "; select pg_sleep(0.05)")
+                let writer = try Session(cluster.others(than: primary)[1].entrance, within: Arena.timeout)
+                let told = try writer.outcome(of: "insert into t values (1)")
+                #expect(told.contains("may not have reached the synchronous standbys"), "\(told)")
+                #expect(reader.stop() == nil && canceller.stop() == nil)
             }
         }
 
@@ -135,7 +171,7 @@ extension RealPostgres {
         ///
         /// - Parameter previous: the programs of the first node, if they are not the present ones.
         fileprivate static func withCluster(
-            previous: String? = nil, settings: [String: String] = ["replication_certificates": "offer"],
+            previous: String? = nil, settings: [String: String] = passthrough,
             _ body: (Cluster, _ primary: ClusterNode) throws -> Void
         ) throws {
             let cluster = try Arena.makeCluster(
@@ -164,7 +200,8 @@ extension RealPostgres.VersionTests {
         .enabled(if: previous != nil, hint))
     func cancels() throws {
         typealias Cancels = RealPostgres.CancelTests
-        try Cancels.withCluster(previous: Self.previous) { cluster, _ in
+        try Cancels.withCluster(previous: Self.previous, settings: ["replication_certificates": "offer"]) {
+            cluster, _ in
             let (old, new) = (cluster.nodes[0], cluster.nodes[1])
             for primary in [old, new] {
                 if try cluster.primary().name != primary.name {

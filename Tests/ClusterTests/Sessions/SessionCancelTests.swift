@@ -57,12 +57,7 @@ extension RealPostgres {
         func excusedStatements(rulesNameAddresses: Bool) throws {
             try SessionStage.run(settings: Self.patient) { stage in
                 let (cluster, old) = (stage.cluster, try stage.cluster.primary())
-                if rulesNameAddresses {
-                    let rules = cluster.directory + "/rules.conf"
-                    try cluster.machine.write(
-                        "host all all 192.0.2.0/24 reject\nhost all all all scram-sha-256\n", to: rules)
-                    try old.order("access", "set", rules, "--yes")
-                }
+                if rulesNameAddresses { try cluster.setRulesThatNameAddresses() }
                 let directory = try TemporaryDirectory("cancels")
                 let clients = try startClients(
                     "drain", in: directory, through: cluster.others(than: old), stage)
@@ -93,9 +88,63 @@ extension RealPostgres {
                         }, within: Arena.timeout)
                 }
                 let told = String(describing: error)
-                #expect(mode == "close" || told.contains("its client has cancelled a statement"), "\(told)")
+                #expect(told.contains("canceling statement due to user request"), "\(told)")
                 try cluster.until(.primary(isNot: old.name), within: Arena.timeout)
                 #expect(try stage.administer(Self.notes) == nil)
+                if mode == "keep" { #expect(try session.outcome(of: "select 1") == "1") }
+            }
+        }
+
+        @Test(
+            "A cancel inside TLS works during the drain, and a login waits for the next primary",
+            arguments: [false, true])
+        func encryptedCancel(rulesNameAddresses: Bool) throws {
+            try SessionStage.run(settings: Self.patient.merging(["proxy_sessions": "close"]) { $1 }) {
+                stage in
+                let (cluster, old) = (stage.cluster, try stage.cluster.primary())
+                if rulesNameAddresses { try cluster.setRulesThatNameAddresses() }
+                let (entry, blocker) = (cluster.others(than: old)[0], try stage.open(old))
+                try blocker.run("begin")
+                let directory = try TemporaryDirectory("cancel")
+                let client = CancellingClient(manner: "after=\(directory.file("draining"))")
+                let told = try Beside {
+                    try client.cancel(
+                        "insert into notes (text) select 'late' from pg_sleep(100)", waitingFor: "PgSleep",
+                        at: entry.entrance, through: entry.entrance)
+                }
+                try cluster.until("the statement runs", within: Arena.timeout) {
+                    access(directory.file("draining.ready"), F_OK) == 0
+                }
+                try cluster.beginDrain()
+                try directory.write("", to: "draining")
+                #expect(try told.value() == "error 57014")
+                let logins = try cluster.nodes.map { node in try Beside { try stage.open(node) } }
+                try cluster.until("the logins have begun", within: Arena.timeout) {
+                    try stage.metric("matriarch_proxy_held") > 0
+                }
+                try blocker.run("commit")
+                for login in logins { #expect(try login.value().outcome(of: Self.notes) == "null") }
+                try cluster.until(.primary(isNot: old.name), within: Arena.timeout)
+            }
+        }
+
+        @Test("A commit that follows a cancel during the drain is acknowledged, and its session moves")
+        func cancelledCommit() throws {
+            try SessionStage.run(settings: Self.patient) { stage in
+                let (cluster, old) = (stage.cluster, try stage.cluster.primary())
+                let session = try stage.open(cluster.others(than: old)[0])
+                // The statement survives the cancel, so its commit is acknowledged under the cancel's hold.
+                try session.run(
+                    """
+                    do $$ begin perform pg_sleep(30);
+                    exception when query_canceled then insert into notes (text) values ('late'); end $$
+                    """, cancelledThrough: old.entrance,
+                    cancelledWhen: {
+                        try cluster.beginDrain()
+                        return true
+                    }, within: Arena.timeout)
+                try cluster.until(.primary(isNot: old.name), within: Arena.timeout)
+                #expect(try session.outcome(of: Self.notes) == "late")
             }
         }
 

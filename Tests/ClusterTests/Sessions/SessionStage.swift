@@ -115,6 +115,13 @@ struct SessionStage {
 }
 
 extension Cluster {
+    /// Sessions then hop to the proxy beside the primary.
+    func setRulesThatNameAddresses() throws {
+        let rules = directory + "/rules.conf"
+        try machine.write("host all all 192.0.2.0/24 reject\nhost all all all scram-sha-256\n", to: rules)
+        try primary().order("access", "set", rules, "--yes")
+    }
+
     /// Begins a switchover, and returns once clients are held.
     func beginDrain() throws {
         let old = try primary()

@@ -4,7 +4,8 @@ import TestSupport
 /// A client that runs a statement and cancels it inside TLS. Debian 12's libpq, which the tests link, cannot.
 struct CancellingClient: CustomStringConvertible {
     /// Words that the program below knows: `libpq`, `3.2`, `direct`, `tls1.2`, `cipher=NAME`, `split=BYTES`.
-    /// With `storm` it cancels again and again, from before the statement on.
+    /// With `storm` it cancels again and again, from before the statement on. With `after=FILE` it creates
+    /// `FILE.ready` when the statement waits, and cancels it once `FILE` exists.
     let manner: String
     /// Has OpenSSL pad the records of TLS 1.3 to a multiple of so many bytes.
     var padding = 0
@@ -101,6 +102,10 @@ struct CancellingClient: CustomStringConvertible {
             session.ask(sql)
             if 'storm' not in words:
                 until_it_waits(struct.unpack('!I', session.key[:4])[0])
+                if 'after' in words:
+                    open(words['after'] + '.ready', 'w').close()
+                    end = time.monotonic() + 120
+                    while not os.path.exists(words['after']) and time.monotonic() < end: time.sleep(0.01)
                 line = cancel()
             try: session.until(b'C')
             except RuntimeError as error: return f'error {error}'
