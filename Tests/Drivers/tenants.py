@@ -27,6 +27,9 @@ create function fixed() returns void language plpgsql as $$ begin set /* ü€ *
 create function nested() returns text language plpgsql as $$ begin return put('own.tenant', 'a'); end $$;
 create function defaulted(x text default nested()) returns text return x;
 create function renamed(text, text, bool) returns text language internal as 'set_config_by_name';
+create function seeded(float8) returns void language internal as 'setseed';
+create language other handler plpgsql_call_handler;
+create function alien() returns void language other as 'begin end';
 create procedure enter(k text) language plpgsql as $$ begin execute format('set own.%I = a', k); end $$;
 create procedure run(code text) language plpgsql as $$ begin execute code; end $$;
 create function fire() returns trigger language plpgsql as $$ begin perform nested(); return new; end $$;
@@ -49,6 +52,29 @@ create function counted(who text) returns void language plpgsql as $$
     begin code := code || ' where tenant = ' || quote_literal(who); execute code; end $$;
 grant all on all tables in schema public to app;
 """
+# Each of these functions puts together a statement that sets `part.tenant`.
+PIECES = {
+    "by_if": """declare s text := 'set part.'; begin
+        if false then s := s || 'user_id'; else s := s || 'tenant'; end if; execute s || ' = a'; end""",
+    "by_case": """declare s text := 'set part.'; begin
+        case 1 when 2 then s := s || 'user_id'; else s := s || 'tenant'; end case;
+        execute s || ' = a'; end""",
+    "by_loop": """declare s text := 'set part.te'; begin
+        for i in 1..2 loop s := s || 'n'; exit when i = 2; s := s || 'a'; end loop;
+        execute s || 't = a'; end""",
+    "by_handler": """declare s text := 'set part.tenant'; begin perform 1 / 0; s := s || '_id';
+        exception when others then execute s || ' = a'; end""",
+    "by_label": """<<top>> declare s text := 'set part.ten'; begin
+        top.s := s || 'ant'; execute s || ' = a'; end""",
+    "by_array": """declare p text[] := array['; set part', '.tenant = a']; begin
+        execute 'select from orders' || array_to_string(p, ''); end""",
+    "by_second": """declare s text := 'select from orders'; t text := '; set part'; begin
+        t := t || '.tenant = a'; execute s || t; end""",
+}
+SCHEMA += "".join(
+    f"create function {name}() returns void language plpgsql as $$ {body} $$;"
+    for name, body in PIECES.items()
+)
 STATE = """with stamp as (insert into stamped default values returning tenant)
     select (select count(*) from mine), (select count(*) from guarded), (table stamp),
         current_setting(lower('ROLE.tenant'), true),
@@ -80,6 +106,7 @@ ENDING = {
         "select put('app.tenant', 'a')",
         'select public."nested"()',
         "select defaulted()",
+        *(f"select {name}()" for name in PIECES),
         "select renamed('own.tenant', 'a', false)",
         "call enter('tenant')",
         "call run('set ' || 'own' || '.tenant = a')",
@@ -92,7 +119,12 @@ ENDING = {
         "insert into filled default values",
         "insert into typed values ('own.tenant')",
     ],
-    "random seed": ["select setseed(0.5)", "set seed = 0.5"],
+    "random seed": [
+        "select setseed(0.5)",
+        "set seed = 0.5",
+        "select seeded(0.5)",
+        "select alien()",
+    ],
     "keep_session": [
         f"set matriarch.keep_session = '{word}'"
         for word in ("f", "N", "of", "fal", "maybe")

@@ -86,6 +86,16 @@ import Testing
             "select set_config(cast('a.a' as text), f(1, 2), false), set_config(text 'a.'\n'b', '', false)",
             ["a.a", "a.b"]
         ),
+        (
+            "do $$ declare q text := 'set a.a'; begin execute q || '=1'; "
+                + "q := q || 'b'; execute q || '=1'; end $$",
+            ["a.a", "a.ab"]
+        ),
+        (
+            "do $$ declare q text := 'set a.a'; begin if x then q := 'set a.b'; end if; "
+                + "execute q || 'c=1'; end $$",
+            ["a.ac", "a.bc"]
+        ),
         ("do 'begin if true then execute ''set a.a = '' || x; end if; end'", ["a.a"]),
     ])
     func namesOfCustomSettingsAreFound(_ text: String, names: [String]) {
@@ -132,6 +142,27 @@ import Testing
         for transcript in transcripts(Self.query(text)) + transcripts(Self.parse("s", text)) {
             #expect(transcript.settings.hazards.obstacle == nil)
         }
+    }
+
+    @Test(arguments: [
+        "if x then q := q || 'b'; else q := q || 'c'; end if; execute q",
+        "case x when 1 then q := q || 'b'; else q := q || 'c'; end case; execute q",
+        "while x loop q := q || 'b'; end loop; execute q",
+        "begin q := q || f(); exception when others then q := q || 'c'; end; execute q",
+        "<<b>> begin exit b when x; q := q || 'b'; end; q := q || 'c'; execute q",
+        "declare q text := 'set a.b'; begin null; end; q := q || 'c'; execute q",
+        "declare s alias for q; begin s := s || 'b'; end; execute q", "top.q := q || 'b'; execute q",
+        "select 1, 'set a.b' into top.r, top.q; execute q", "call change(q); execute q",
+        "get stacked diagnostics q = message_text; execute q", "r := q || 'b'; execute r",
+        "r := 't; ' || q; execute 'table ' || r", "r := 't; ' || q; execute format('table %s', r)",
+        "x := 't; ' || q; execute 'table ' || x", "$1 := 't; ' || q; execute 'table ' || x",
+        "execute 'table ' || x[1]", "execute 'table ' || f()", "execute format('table %s', f())",
+        "execute 'table t' || case when x then '; set a.' || 'b = 1' end", "execute 'select 1, ' || x",
+        "execute 'select set_' || x", "execute 'select from t ' || x",
+    ])
+    func sqlThatIsBuiltInPiecesStopsAMove(_ body: String) {
+        let text = "do $$ <<top>> declare q text := 'set a.a'; r text; begin \(body); end $$"
+        #expect(transcripts(Self.query(text)).allSatisfy { $0.settings.hazards.obstacle == .computedSetting })
     }
 
     @Test func aCallWithoutABindStopsAMove() {

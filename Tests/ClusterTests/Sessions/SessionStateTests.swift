@@ -56,6 +56,17 @@ private struct Case {
         Case(setup: [#"listen "a ""b""""#], check: "select pg_listening_channels()"),
         Case(setup: ["create temp table gone ()", "drop table gone"]),
         Case(setup: ["select pg_advisory_xact_lock(1)"]),
+        Case(setup: [
+            """
+            create or replace function visit() returns void language plpgsql as $$
+            declare code text; name text;
+            begin foreach name in array '{notes,guarded}'::text[] loop
+                if name = 'notes' then code := format('select count(*) from %I', name);
+                else code := format('select from public.%I limit 1', name); end if;
+                execute code;
+            end loop; end $$
+            """, "select visit()",
+        ]),
     ]
 
     static let ending = [

@@ -28,6 +28,7 @@ struct ImageReading {
         union all \(CodeQueries.version)
         union all select 'channel', pg_listening_channels(), null
         union all select 'schema', pg_my_temp_schema()::text, null
+        union all \(SessionImage.loginTriggerQuery)
         union all select 'obstacle', '\(SessionObstacle.temporaryObjects.rawValue)', null
         from pg_get_replication_slots() where active_pid = pg_backend_pid()
         union all select 'obstacle', '\(SessionObstacle.heldCursor.rawValue)', null from pg_cursor()

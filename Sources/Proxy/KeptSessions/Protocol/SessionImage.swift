@@ -39,6 +39,12 @@ struct SessionImage {
         select 'recovery',
             pg_catalog.pg_wal_lsn_diff(pg_catalog.pg_last_wal_replay_lsn(), '0/0')::pg_catalog.text, null
         """
+    /// A login trigger runs again at the proxy's login. No query shows all that it leaves in the session,
+    /// such as the value of `lastval()`, so no session moves in a database that has one.
+    static let loginTriggerQuery = """
+        select 'obstacle', '\(SessionObstacle.login.rawValue)', null from pg_catalog.pg_event_trigger
+        where evtevent operator(pg_catalog.=) 'login' and evtenabled operator(pg_catalog.<>) 'D'
+        """
 
     static func recoveryEnd(in dialogue: Dialogue) -> UInt64? {
         dialogue.rows("recovery").first.flatMap { UInt64(String(decoding: $0.name, as: UTF8.self)) }
@@ -55,7 +61,11 @@ struct SessionImage {
 
     func restoration(for user: [UInt8]) -> Dialogue {
         var dialogue = Dialogue()
-        dialogue.transaction(failingAs: .setting) { restoreSettings(in: &$0, for: user) }
+        dialogue.transaction(failingAs: .setting) {
+            // The trigger may be newer than the image.
+            $0.run(Self.loginTriggerQuery)
+            restoreSettings(in: &$0, for: user)
+        }
         if !statements.isEmpty || !channels.isEmpty {
             dialogue.transaction(failingAs: .statement) { restoreStatements(in: &$0) }
         }
@@ -96,6 +106,7 @@ struct SessionImage {
 
     /// Checks the answered restoration on the primary of that epoch.
     func verify(_ dialogue: Dialogue, at epoch: UInt64) throws(SessionObstacle) {
+        guard dialogue.rows("obstacle").isEmpty else { throw .login }
         if let obstacle = dialogue.obstacle { throw obstacle }
         // The same primary may have crashed since, and lost commits that it had not flushed.
         if epoch == self.epoch, let end = Self.recoveryEnd(in: dialogue), end != recoveryEnd, end < position {

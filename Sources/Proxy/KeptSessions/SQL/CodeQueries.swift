@@ -8,19 +8,19 @@ enum CodeQueries {
 
     static func askForSources(in dialogue: inout Dialogue) {
         let functions = "{\(CodeReader.functionNames.joined(separator: ","))}"
-        let parameters = [name, computedName, foreignSetter, foreignState, functions]
+        let parameters = [name, computedName, functions]
         dialogue.run([UInt8](sources), parameters.map { [UInt8]($0) })
     }
 
     static func askForUses(in dialogue: inout Dialogue) { dialogue.run(uses) }
 
     /// Of a stored expression only the calls that matter are taken, each with those in its arguments, for
-    /// `NodeTree`. Code in a foreign language has SQL in its strings. Only its words are taken, and patterns
-    /// judge it.
+    /// `NodeTree`. Code in a language such as PL/Python is not read, so it counts as leaving hidden state. An
+    /// internal function is another name for one of Postgres' own.
     private static let sources = """
         with wanted as materialized (
             select '[{]FUNCEXPR :funcid (?:' || string_agg(oid::text, '|') || ') ' as pattern
-            from pg_proc where proname = any ($5::name[])
+            from pg_proc where proname = any ($3::name[])
         ), expression (relation, text) as (
             select polrelid, concat(polqual, polwithcheck) from pg_policy
             union all select ev_class, concat(ev_action, ev_qual) from pg_rewrite where oid >= 16384
@@ -38,13 +38,11 @@ enum CodeQueries {
             select kind, owner, regexp_replace(text, pattern, chr(1) || '\\&', 'g') as text
             from tree, wanted where text ~ pattern
         ), source (kind, owner, text) as materialized (
-            select distinct case when lanname in ('sql', 'plpgsql') then 'function' else 'foreign' end,
+            select distinct case when lanname in ('sql', 'plpgsql') then 'function'
+                    when lanname = 'internal' then 'internal' else 'foreign' end,
                 proname, prosrc
             from pg_proc p join pg_language l on l.oid = prolang where p.oid >= 16384 and lanname <> 'c')
-        select kind, owner::text,
-            case when kind = 'foreign' then ',' || regexp_replace(text, '[^[:alnum:]_]+', ',', 'g')
-                else text end
-        from source
+        select kind, owner::text, text from source where kind = 'function'
         union all select distinct kind, owner::text,
             (select proname::text from pg_proc where oid = split_part(call, ' ', 3)::oid) || ' ' || call
         from marked, lateral (
@@ -56,8 +54,9 @@ enum CodeQueries {
         from pg_db_role_setting, unnest(setconfig) given
         where setdatabase in (0, (select oid from pg_database where datname = current_database()))
             and given not like 'matriarch.%'
-        union all select 'setter', owner, null from source where kind = 'foreign' and text ~* $3
-        union all select 'stateful', owner, null from source where kind = 'foreign' and text ~ $4
+        union all select 'setter', owner, null from source where kind = 'internal' and text ~ 'set_config'
+        union all select 'stateful', owner, null from source
+        where kind = 'foreign' or kind = 'internal' and text::name = any ($3::name[])
         union all select 'policy', null, null where exists (select from pg_policy)
         union all select 'computed', null, null
         where exists (select from pg_policy) and exists (select from source where text ~* $2)
@@ -65,12 +64,9 @@ enum CodeQueries {
     private static let name =
         #"(?:current_setting|set_config|\mshow|\mset(?:\s+session)?)[\s('"$]+(?:e')?([\w"$]+\.[\w."$]+)"#
     private static let computedName = #"current_setting"?\s*\((?!\s*'+[^']+'+\s*(?:::\s*text\s*)?[,)])"#
-    private static let foreignSetter =
-        #"set_config|['"`]\s*set\s+(?!local\s)|(\.execute|spi_exec_query)\s*\(\s*[^'"`\s]"#
-    /// The variables that PL/Python and PL/Perl share among the functions of a session.
-    private static let foreignState = #"\m(GD|_SHARED)\M"#
 
-    /// Which object may run the code of which other. The parts of a table count as that table.
+    /// Which object may run the code of which other. The parts of a table count as that table. A login
+    /// trigger that is disabled now may have run when a session began.
     private static let uses = """
         with part (class, id, relation) as (
             select tableoid, oid, oid from pg_class where oid >= 16384 and relkind not in ('i', 't', 'S')
@@ -96,7 +92,7 @@ enum CodeQueries {
             union all select '*', oprcode::oid from pg_operator where oid >= 16384
             union all select unnest(case when evtevent = 'login' then '{*}'::text[]
                 else '{create,alter,drop,grant,revoke,comment,refresh,import,reindex,security}' end), evtfoid
-            from pg_event_trigger where evtenabled <> 'D')
+            from pg_event_trigger where evtenabled <> 'D' or evtevent = 'login')
         select one.kind, one.name, other.name
         from pg_depend join object one on (one.class, one.id) = (classid, objid)
             join object other on (other.class, other.id) = (refclassid, refobjid)

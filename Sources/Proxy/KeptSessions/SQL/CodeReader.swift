@@ -17,13 +17,23 @@ struct CodeReader {
     private static let stateful = statefulNames.map(SQLWord.init(stringLiteral:))
     private static let querying = queryingNames.map(SQLWord.init(stringLiteral:))
 
-    private static let beforeStatement = [";", "begin", "then", "else", "loop", "atomic"]
+    static let beforeStatement = [";", "begin", "then", "else", "loop", "atomic"]
     /// A name and a parenthesis after one of these are no call.
     private static let beforeDefinition = [
         "into", "table", "view", "exists", "on", "only", "of", "references", "copy", "using", "as",
         "function",
         "procedure", "analyze",
     ]
+    /// After one of these, text that is inserted without quotes is taken for a name or a value.
+    private static let beforeNameOrValue = [
+        "from", "join", "into", "update", "truncate", "table", "view", "index", "sequence", "schema",
+        "exists",
+        "only", "role", "local", "to", "limit", "offset", "=", "<", ">",
+    ]
+    /// Code without these words runs each of its statements once, in the written order.
+    private static let branching = ["if", "case", "loop", "exit", "exception"]
+    /// This stands for a name in quotes. Its second byte is a letter to the lexer, and never occurs in UTF-8.
+    private static let quotedGap = [SQLToken.gap, 0xFF]
 
     var settings: SettingNames
     private(set) var words: Set<SQLWord> = []
@@ -138,57 +148,56 @@ struct CodeReader {
 
     // MARK: SQL that is put together
 
+    /// Reads each text that the expression may yield. Only a variable at its start may hold SQL.
     private mutating func readDynamic(_ expression: SQLTokens, in all: SQLTokens) {
         guard spend(expression.count * Limit.sqlDepth) else { return }
-        read(code: template(SQLValue(expression).parts[...], in: all, expanding: []))
+        var (parts, beginnings) = (SQLValue(expression).parts[...], [[UInt8]()])
+        if case .variable(let name) = parts.first {
+            parts.removeFirst()
+            beginnings = values(of: name, in: all)
+            if beginnings.isEmpty { note(.unreadSQL) }
+        }
+        let rest = template(parts, in: all)
+        for beginning in beginnings { read(code: beginning + rest) }
     }
 
-    /// The text, with a gap for each part that is not known.
-    private mutating func template(
-        _ parts: ArraySlice<SQLValue.Part>, in all: SQLTokens, expanding: [[UInt8]]
-    ) -> [UInt8] {
+    /// Returns the text, with a gap for each part that is quoted or that the code's caller supplies. Any
+    /// other part is a hazard, because the code may have built a statement or a setting's name in it.
+    private mutating func template(_ parts: ArraySlice<SQLValue.Part>, in all: SQLTokens) -> [UInt8] {
         var text: [UInt8] = []
         for part in parts {
             switch part {
             case .text(let known): if spend(known.count) { text += known }
             case .literal: text += [UInt8(ascii: "'"), SQLToken.gap, UInt8(ascii: "'")]
-            case .identifier: text += [SQLToken.gap, UInt8(ascii: "_")]
-            // Only at the start does a variable decide what kind of statement this is.
-            case .variable(let name)
-            where parts.first == part && text.isEmpty && expanding.count < Limit.sqlDepth
-                && !expanding.contains(name):
-                text += values(of: name, in: all, expanding: expanding + [name])
-            case .variable, .parameter, .unknown: text.append(SQLToken.gap)
+            case .identifier: text += Self.quotedGap
+            case .variable(let name) where spend(all.count) && CodeVariable(name, in: all) == .given:
+                text.append(SQLToken.gap)
+            case .variable, .parameter, .unknown: note(.unreadSQL)
             }
         }
         return text
     }
 
-    /// All that the code assigns to a variable of its own, as one statement after the other.
-    private mutating func values(of name: [UInt8], in all: SQLTokens, expanding: [[UInt8]]) -> [UInt8] {
-        var (text, isDeclared, isTarget) = ([UInt8](), false, false)
-        guard spend(all.count) else { return [] }
-        for index in all.indices {
-            let before = all.spelling(at: index - 1)
-            isTarget =
-                ["into", "for", "foreach"].contains(before)
-                || isTarget && ([",", "strict"].contains(before) || all[index].kind == .symbol(","))
-            guard all[index].isName, all[index].text == name else { continue }
-            if isTarget { return [SQLToken.gap] }
-            guard before == "declare" || Self.beforeStatement.contains(before) else { continue }
-            let statement = all[(index + 1)...].expression()
-            guard spend(statement.count * Limit.sqlDepth) else { return [] }
-            if let next = statement.first, next.isName, next.spelling != "alias" { isDeclared = true }
-            let value = statement.drop { !["=", "default"].contains($0.spelling) }.dropFirst()
-            guard !value.isEmpty else { continue }
-            var parts = SQLValue(value).parts[...]
-            if parts.first == .variable(name) { parts[0] = .text([]) } else { text += "\n;".utf8 }
-            text += template(parts, in: all, expanding: expanding)
+    /// Returns every text that a variable may hold, or no text if they are not all known.
+    private mutating func values(of name: [UInt8], in all: SQLTokens) -> [[UInt8]] {
+        guard spend(all.count), case .local(let assignments) = CodeVariable(name, in: all) else { return [] }
+        // Behind a branch or in a loop, the pieces may be joined in another order than they are written in.
+        let isStraight = !all.contains { $0.kind == .word && Self.branching.contains($0.spelling) }
+        var values: [[UInt8]] = []
+        for value in assignments {
+            guard spend(value.count * Limit.sqlDepth) else { return [] }
+            let parts = SQLValue(value).parts[...]
+            if isStraight, parts.first == .variable(name), let former = values.last, spend(former.count) {
+                values.append(former + template(parts.dropFirst(), in: all))
+            } else {
+                values.append(template(parts, in: all))
+            }
         }
-        return isDeclared && !text.isEmpty ? text : [SQLToken.gap]
+        return values
     }
 
-    /// A gap is taken for a name or a value, unless it stands for a statement, a function or an expression.
+    /// A gap is a hazard where it stands for a statement or a function. A gap without quotes is also a hazard
+    /// wherever a name or a value is not expected.
     private mutating func readGap(at index: Int, in tokens: SQLTokens) {
         note(.anyRelation)
         let start = tokens.spelling(at: index - 1) == "." ? index - 2 : index
@@ -196,14 +205,8 @@ struct CodeReader {
         let after = tokens.spelling(at: index + 1)
         let isStatement = [";", "begin", "do", "call", "perform", "explain"].contains(before)
         let isCall = after == "(" && !Self.beforeDefinition.contains(before)
-        let clauses = ["select", "where", "and", "or"]
-        let beginsClause =
-            before == "("
-            ? (clauses + ["from", "as", "copy"]).contains(tokens.spelling(at: start - 2))
-            : clauses.contains(before)
-        let isBare = start == index && tokens[index].text.allSatisfy { $0 == SQLToken.gap }
-        if isStatement || isCall || beginsClause && isBare && !["=", "."].contains(after) {
-            note(.unreadSQL)
-        }
+        let isQuoted = !tokens[index].text.replacing(Self.quotedGap, with: []).contains(SQLToken.gap)
+        let isExpected = Self.beforeNameOrValue.contains(before) || ["=", "."].contains(after)
+        if isStatement || isCall || !isQuoted && !isExpected { note(.unreadSQL) }
     }
 }

@@ -25,9 +25,7 @@ struct DatabaseCode {
             !answered.rows("computed").isEmpty
             || !answered.rows("policy").isEmpty && calls.contains(where: \.call.readsComputedName)
         relations = Set(answered.rows("relation call").map { SQLWord($0.name) })
-        for (name, code) in ["function", "foreign"].flatMap(answered.rows)
-            + calls.map({ ($0.name, $0.call.sql) })
-        {
+        for (name, code) in answered.rows("function") + calls.map({ ($0.name, $0.call.sql) }) {
             var reader = CodeReader(settings)
             reader.read(code: code ?? [])
             let owner = SQLWord(name)

@@ -52,7 +52,12 @@ extension SQLValue {
         if operands.count > 1 { return operands.flatMap(inner) }
         if let bare = tokens.enclosed ?? withoutCast(tokens) { return inner(bare) }
         if let arguments = tokens.arguments(of: "concat") { return arguments.flatMap(inner) }
-        if let pattern = tokens.arguments(of: "format")?.first { return inner(pattern).flatMap(formatted) }
+        if let arguments = tokens.arguments(of: "format"), let pattern = arguments.first {
+            let inserted = arguments.dropFirst().flatMap(inner)
+            let arePlain = inserted.allSatisfy { if case .variable = $0 { true } else { false } }
+            let isKnown = arePlain && (1...Limit.sqlDepth).contains(inserted.count)
+            return inner(pattern).flatMap { formatted($0, inserting: isKnown ? inserted : [.unknown]) }
+        }
         if tokens.arguments(of: "quote_ident") != nil { return [.identifier] }
         let isQuoted = ["quote_literal", "quote_nullable"].contains { tokens.arguments(of: $0) != nil }
         return [isQuoted ? .literal : .unknown]
@@ -82,8 +87,8 @@ extension SQLValue {
         return parts.count > 1 && parts.dropFirst().allSatisfy(isType) ? parts[0] : nil
     }
 
-    /// What `format` makes of a pattern.
-    private static func formatted(_ part: Part) -> [Part] {
+    /// What `format` makes of a pattern. Each `%s` counts as all of the inserted parts.
+    private static func formatted(_ part: Part, inserting inserted: [Part]) -> [Part] {
         guard case .text(let pattern) = part else { return [.unknown] }
         var (parts, rest): ([Part], _) = ([], pattern[...])
         while let start = rest.firstIndex(of: UInt8(ascii: "%")) {
@@ -93,6 +98,7 @@ extension SQLValue {
             case UInt8(ascii: "%"): parts.append(.text([UInt8]("%")))
             case UInt8(ascii: "I"): parts.append(.identifier)
             case UInt8(ascii: "L"): parts.append(.literal)
+            case UInt8(ascii: "s"): parts += inserted
             default: parts.append(.unknown)
             }
         }
