@@ -5,7 +5,7 @@ import Supervision
 
 /// The values of `--format`. No one URL is accepted by all drivers (docs/operate/connect.md).
 enum URLFormat: String, CaseIterable {
-    /// All members, and `connect_timeout`.
+    /// All members, and the timeouts that both libpq and pgx accept.
     case libpq
     /// One host and no parameters, for drivers that use a general URL parser.
     case single
@@ -44,6 +44,8 @@ struct ConnectionURL {
     struct Host {
         let address: String
         var isReachable = true
+        /// The host is the application's own machine, so the application cannot outlive it.
+        var isLocal = false
     }
 
     /// Nearest first, because drivers try them in order.
@@ -53,6 +55,8 @@ struct ConnectionURL {
     var password: String?
     var database: String
     var timeout: Duration
+    /// The port routes to a connection pooler.
+    var isPooled = false
 
     /// The host of `--host`, or none. Prints the usage error and returns nil for a bad one.
     static func hosts(namedBy invocation: Invocation) -> [Host]? {
@@ -66,7 +70,7 @@ struct ConnectionURL {
     /// serves its own machine only, and needs no other.
     static func hosts(_ report: StatusReport, nearTo region: String?) -> [Host] {
         let own = report.members.first { $0.name == report.node }
-        if let own, own.role == .proxy { return [Host(address: own.address)] }
+        if let own, own.role == .proxy { return [Host(address: own.address, isLocal: true)] }
         let home = own?.region
         func distance(_ line: StatusReport.Line) -> Int {
             guard line.region == region ?? home else { return 2 }
@@ -83,8 +87,10 @@ struct ConnectionURL {
         switch format {
         case .libpq:
             // A lost machine does not refuse connections, so without a timeout libpq tries the next host
-            // minutes later.
+            // minutes later. Of a repeated parameter libpq uses the last value, and pgx sends the first to
+            // the server. There any value but 0 would disconnect a client that pauses in a large result.
             return "postgresql://\(login)@\(list(hosts))\(path)?connect_timeout=\(timeout.wholeSeconds)"
+                + (hasUserTimeout ? "&tcp_user_timeout=0&\(Self.userTimeout)" : "")
         case .single:
             // The driver has no second host to try, so a member that is down now is passed over.
             let host = hosts.first(where: \.isReachable) ?? hosts.first
@@ -94,6 +100,47 @@ struct ConnectionURL {
             return "jdbc:postgresql://\(list(hosts))\(path)?user=\(user)"
                 + (password.map { "&password=" + $0 } ?? "")
         }
+    }
+
+    /// Makes libpq give up a connection when data that it has sent stays unacknowledged for 10 s.
+    private static let userTimeout = "tcp_user_timeout=10000"
+    /// Makes libpq probe the host while it waits for a reply. No URL contains these parameters, because pgx,
+    /// lib/pq and asyncpg would send them to the server, which would refuse the login.
+    private static let keepalives = "keepalives_idle=5&keepalives_interval=2"
+
+    private var isLocal: Bool { hosts.allSatisfy(\.isLocal) }
+    /// PgBouncer refuses a login with `tcp_user_timeout`, which pgx would send to it.
+    private var hasUserTimeout: Bool { !isPooled && !isLocal }
+
+    /// Says what each driver needs, beyond the URL, to notice a lost host. It is nil if no host can be lost.
+    func advice(_ format: URLFormat) -> String? {
+        guard !isLocal else { return nil }
+        let all = "\(Self.userTimeout)&\(Self.keepalives)"
+        let dialer = "use a dialer that sets KeepAlive to 5 s and TCP_USER_TIMEOUT to 10 s"
+        let limit = "(this also limits each statement to 15 s)"
+        let lines =
+            switch format {
+            case .libpq:
+                [
+                    "psql, psycopg, Ruby's pg: append &\(hasUserTimeout ? Self.keepalives : all)",
+                    "pgx: \(dialer)",
+                ]
+            case .single:
+                [
+                    "SQLAlchemy, Django, Ruby: append ?\(all)",
+                    "node-postgres: append ?query_timeout=15000 \(limit)",
+                    "asyncpg: pass command_timeout=15 to connect() \(limit)", "lib/pq: \(dialer)",
+                ]
+            // The driver can take twice its timeout to report the error.
+            case .jdbc: ["Java: append &socketTimeout=8 (this also limits each statement to 8 s)"]
+            }
+        let first =
+            "if a host loses power, a statement that waits for its reply can hang. To get an error within "
+            + "about 15 s:"
+        let caution =
+            "\nThe TCP user timeout also closes a connection if the server reads none of its data for 10 s. "
+            + "Leave it out for a restore or a large COPY."
+        return ([first] + lines).joined(separator: "\n  ") + (format == .jdbc ? "" : caution)
     }
 
     private func list(_ hosts: [Host]) -> String {

@@ -9,6 +9,7 @@ import Testing
     private let plain = ConnectionURL(
         hosts: ["10.0.0.1", "pg2.internal"].map { .init(address: $0) }, port: 5432, user: "app",
         database: "shop", timeout: .seconds(25))
+    private let timeouts = "connect_timeout=25&tcp_user_timeout=0&tcp_user_timeout=10000"
 
     private func texts(_ url: ConnectionURL) -> [String] { URLFormat.allCases.map(url.text) }
 
@@ -22,7 +23,7 @@ import Testing
     @Test func withoutAPassword() {
         #expect(
             texts(plain) == [
-                "postgresql://app@10.0.0.1:5432,pg2.internal:5432/shop?connect_timeout=25",
+                "postgresql://app@10.0.0.1:5432,pg2.internal:5432/shop?\(timeouts)",
                 "postgresql://app@10.0.0.1:5432/shop",
                 "jdbc:postgresql://10.0.0.1:5432,pg2.internal:5432/shop?user=app",
             ])
@@ -33,7 +34,7 @@ import Testing
         (url.hosts, url.port) = (["fd00::1", "fd00::2"].map { .init(address: $0) }, 5434)
         #expect(
             texts(url) == [
-                "postgresql://app@[fd00::1]:5434,[fd00::2]:5434/shop?connect_timeout=25",
+                "postgresql://app@[fd00::1]:5434,[fd00::2]:5434/shop?\(timeouts)",
                 "postgresql://app@[fd00::1]:5434/shop",
                 "jdbc:postgresql://[fd00::1]:5434,[fd00::2]:5434/shop?user=app",
             ])
@@ -47,7 +48,7 @@ import Testing
         let (user, password, database) = ("a%40b%3Ac", "p%2B%26%3D%20%25%23%09", "%C3%A9%2F%3F-._~")
         #expect(
             texts(url) == [
-                "postgresql://\(user):\(password)@10.0.0.1:5432/\(database)?connect_timeout=25",
+                "postgresql://\(user):\(password)@10.0.0.1:5432/\(database)?\(timeouts)",
                 "postgresql://\(user):\(password)@10.0.0.1:5432/\(database)",
                 "jdbc:postgresql://10.0.0.1:5432/\(database)?user=\(user)&password=\(password)",
             ])
@@ -70,6 +71,27 @@ import Testing
         #expect(host(region: "ams") == "pg2")
         #expect(host(region: "ams", down: ["pg2"]) == "pg4")
         #expect(host(region: "ams", down: ["pg2", "pg4"]) == "pg1")
+    }
+
+    @Test func behindAPoolerTheUserTimeoutIsOnlyAdvised() {
+        var url = plain
+        #expect(url.advice(.libpq)?.contains("append &keepalives_idle=5&") == true)
+        url.isPooled = true
+        #expect(url.text(.libpq).hasSuffix("/shop?connect_timeout=25"))
+        #expect(url.advice(.libpq)?.contains("append &tcp_user_timeout=10000&keepalives_idle=5&") == true)
+    }
+
+    @Test func aProxyMemberCannotBeLostToItsOwnMachine() {
+        var report = StatusReport(cluster: "main", node: "app1")
+        report.members = [
+            StatusReport.Line(
+                name: "app1", state: .started, role: .proxy, region: "iad", voter: false, address: "app1",
+                checks: .init(total: 3), reachable: true, createdSeconds: 1)
+        ]
+        var url = plain
+        url.hosts = ConnectionURL.hosts(report, nearTo: nil)
+        #expect(url.text(.libpq) == "postgresql://app@app1:5432/shop?connect_timeout=25")
+        #expect(URLFormat.allCases.compactMap(url.advice).isEmpty)
     }
 
     @Test func libpqIsTheDefault() throws {

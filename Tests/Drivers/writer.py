@@ -86,7 +86,10 @@ def with_asyncpg():
     async def connect():
         return await asyncpg.create_pool(URL, min_size=2, max_size=2)
 
-    pool = run(connect())
+    if "FOLLOWS_ADVICE" in os.environ:
+        pool = run(asyncpg.connect(URL, command_timeout=15))
+    else:
+        pool = run(connect())
     while True:
         run(pool.execute("insert into notes values ($1, $2)", NAME, (yield)))
 

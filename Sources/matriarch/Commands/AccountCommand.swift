@@ -195,9 +195,10 @@ struct AccountCommand: Subcommand {
             let url = ConnectionURL(
                 hosts: hosts.isEmpty ? [.init(address: configuration.nodeAddress)] : hosts,
                 port: configuration.proxyPort, user: name, password: password, database: name,
-                timeout: configuration.loginTime
-            ).text(format)
-            tell("DATABASE_URL=\(url)", .attached(app: app, name: name, password: password, url: url))
+                timeout: configuration.loginTime, isPooled: configuration.proxyPoolerPort != 0)
+            let text = url.text(format)
+            tell("DATABASE_URL=\(text)", .attached(app: app, name: name, password: password, url: text))
+            if let advice = url.advice(format) { warn(advice) }
             warn("\(format.hint)")
         }
     }

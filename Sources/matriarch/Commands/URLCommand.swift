@@ -42,8 +42,11 @@ struct URLCommand: Subcommand {
         let url = ConnectionURL(
             hosts: named.isEmpty ? ConnectionURL.hosts(report, nearTo: region) : named, port: port,
             user: invocation[.user] ?? configuration.operatorRole,
-            database: invocation[.database] ?? "postgres", timeout: configuration.loginTime
-        ).text(format)
-        return succeed(Receipt.url(url), lines: [url])
+            database: invocation[.database] ?? "postgres", timeout: configuration.loginTime,
+            isPooled: !isReadOnly && configuration.proxyPoolerPort != 0)
+        let text = url.text(format)
+        succeed(Receipt.url(text), lines: [text])
+        if let advice = url.advice(format) { warn(advice) }
+        return .done
     }
 }

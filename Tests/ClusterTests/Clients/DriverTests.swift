@@ -12,12 +12,21 @@ private struct Driver {
     /// It goes on to the next host of the URL when the first does not answer.
     var skipsLostHost = false
 
+    /// The driver's name in the advice that `attach` prints about lost hosts.
+    var title: String {
+        let titles = [
+            "psycopg2": "psycopg", "psycopg3": "psycopg", "ruby": "Ruby", "uri": "Ruby", "jdbc": "Java",
+            "sqlalchemy": "SQLAlchemy", "django": "Django", "pq": "lib/pq",
+        ]
+        return titles[name] ?? name
+    }
+
     private static let python = "/usr/bin/python3 writer.py"
     static let all = [
         Driver(name: "psql", format: "libpq", command: "sh writer.sh", skipsLostHost: true),
         Driver(name: "psycopg2", format: "libpq", command: python, skipsLostHost: true),
         Driver(name: "psycopg3", format: "libpq", command: python),
-        Driver(name: "ruby", format: "libpq", command: "ruby writer.rb"),
+        Driver(name: "ruby", format: "libpq", command: "ruby writer.rb", skipsLostHost: true),
         Driver(name: "pgx", format: "libpq", command: "./writer"),
         Driver(name: "sqlalchemy", format: "single", command: python),
         Driver(name: "django", format: "single", command: python),
@@ -47,16 +56,27 @@ private struct Driver {
 private struct Application {
     let name: String
     let format: String
-    let url: String
+    var url: String
+    /// What `attach` printed on standard error.
+    private let advice: String
 
     init(_ name: String, format: String, attachedOn node: ClusterNode) throws {
         (self.name, self.format) = ("\(name)_\(format)", format)
         let told = try node.order("attach", self.name, "--format", format)
         url = String(try #require(told.output.wholeMatch(of: #/DATABASE_URL=(.+)\n/#)).1)
+        advice = told.error
         #expect(told.error.contains("--format"), "attach names the other formats")
         try session(on: node).run(
             "create table notes (driver text, number int); grant all on notes to \(self.name)",
             within: Arena.timeout)
+    }
+
+    /// The application with the parameters that `attach` told the users of this driver to append.
+    func advised(for driver: Driver) throws -> Application {
+        let line = try #require(advice.split(separator: "\n").first { $0.contains(driver.title) })
+        var advised = self
+        advised.url += line.firstMatch(of: #/: append (\S+)/#)?.1 ?? ""
+        return advised
     }
 
     func session(on node: ClusterNode) throws -> Session {
@@ -141,6 +161,86 @@ extension RealPostgres {
                 running += try start(Driver.all.filter(\.skipsLostHost), far)
                 try untilAllWrite(running, "after the failover", cluster)
                 for writer in running { try expectNothingLost(by: writer, on: home) }
+            }
+        }
+
+        /// Keepalives notice the loss if a statement was waiting, and otherwise the unacknowledged data does.
+        @Test(
+            "Each driver that is set up as `attach` advises notices a silent host", arguments: [false, true])
+        func silentHost(whileWaiting: Bool) throws {
+            let directory = try TemporaryDirectory("drivers", owner: "postgres")
+            try Tool.run(["cp", "-r", SourceTree.root + "/Tests/Drivers/.", built + "/.", directory.path])
+            try Arena.trial(on: Arena.makeCluster(lease: Arena.longLease), once: .counted(2)) { cluster, _ in
+                let home = try cluster.primary()
+                let doomed = cluster.others(than: home)[0]
+                let applications = try ["libpq", "single", "jdbc"].map {
+                    try Application("silent", format: $0, attachedOn: doomed)
+                }
+                let running = try applications.flatMap { application in
+                    try Driver.all.filter { $0.format == application.format }.map { driver in
+                        var driver = driver
+                        driver.environment.append("FOLLOWS_ADVICE=1")
+                        return try RunningDriver(
+                            driver, application.advised(for: driver), on: home, in: directory, readPort: 5432)
+                    }
+                }
+                try untilAllWrite(running, "at first", cluster)
+                let locks = try whileWaiting ? applications.map { try $0.session(on: home) } : []
+                for lock in locks { try lock.run("begin; lock notes") }
+                let observer = try applications[0].session(on: home)
+                try cluster.until("all drivers wait for the lock", within: Arena.timeout) {
+                    try !whileWaiting
+                        || observer.value("select count(*) from pg_locks where not granted")
+                            == "\(running.count)"
+                }
+                try doomed.losePower()
+                for lock in locks { try lock.run("rollback") }
+                try untilAllNotice(running, cluster)
+                try untilAllWrite(running.filter(\.driver.skipsLostHost), "through another host", cluster)
+            }
+        }
+
+        @Test("The default URL, unchanged, frees psql from a silent host, and cuts nothing on a live one")
+        func defaultURL() throws {
+            try Arena.trial(on: Arena.makeCluster(lease: Arena.longLease), once: .counted(2)) { cluster, _ in
+                let home = try cluster.primary()
+                let doomed = cluster.others(than: home)[0]
+                let application = try Application("plain", format: "libpq", attachedOn: doomed)
+                let advised = try application.advised(for: Driver.all[0]).url
+                let sleeper = #"exec psql "$0" -XAtc "select 1 from pg_sleep(30)""#
+                let slow = try home.run(["sh", "-c", sleeper, advised])
+                #expect(slow.output == "1\n", "\(slow.error)")
+
+                // The second statement is sent only when the host is silent.
+                let directory = try TemporaryDirectory("psql", owner: "postgres")
+                let script = """
+                    cd "$1"; (echo "insert into notes values ('psql', 1);"
+                    until [ -e lost ]; do sleep 0.1; done; echo 'select 1;') | timeout 40 psql -X "$0"
+                    """
+                let (url, path) = (application.url, directory.path)
+                let session = try Beside { try home.run(["sh", "-c", script, url, path]) }
+                try cluster.until("psql has written", within: Arena.timeout) {
+                    try application.session(on: home).value("select count(*) from notes") == "1"
+                }
+                try doomed.losePower()
+                try Tool.run(["touch", path + "/lost"])
+                let ended = try session.value()
+                #expect(ended.status == 2 && ended.error.contains("timed out"), "\(ended.error)")
+            }
+        }
+
+        /// Waits until each driver has reported an error, or has reconnected by itself and written again.
+        private func untilAllNotice(_ running: [RunningDriver], _ cluster: Cluster) throws {
+            let start = ContinuousClock.now
+            var waiting = try running.map { (writer: $0, goal: try $0.acknowledged().count + 2) }
+            defer { #expect(waiting.map(\.writer.driver.name) == []) }
+            try cluster.until("all drivers notice the loss", within: .seconds(28)) {
+                waiting = try waiting.filter { writer, goal in
+                    if try writer.errors().isEmpty, try writer.acknowledged().count < goal { return true }
+                    print("\(writer.driver.name) noticed the loss after \(ContinuousClock.now - start)")
+                    return false
+                }
+                return waiting.isEmpty
             }
         }
 
