@@ -22,6 +22,7 @@ public final class PostgresPoller: Sendable {
     private let isClose = Atomic<Bool>(false)
     private let isYielding = Atomic<Bool>(false)
     private let upkeep: PrimaryUpkeep
+    private let functions: ProbeThread<FunctionUpkeep>
     private let isQuorum = Atomic<Bool>(false)
     private let expectsSwitchover = Atomic<Bool>(false)
     private let stopped = Atomic<Bool>(false)
@@ -37,17 +38,24 @@ public final class PostgresPoller: Sendable {
         self.instance = instance
         self.publish = publish
         upkeep = PrimaryUpkeep(instance: instance, tell: tell)
+        functions = try ProbeThread(every: FunctionUpkeep.interval, FunctionUpkeep(instance: instance))
         bell = try MessageQueue(capacity: 1)
     }
 
     /// Starts the thread; called once.
     public func start() throws(SystemError) {
+        try functions.start(name: "pg-functions") { isPrimary, before in
+            var upkeep = before
+            if isPrimary { upkeep.round() }
+            return upkeep
+        }
         try Thread.start(name: "pg-poller") { [self] in run() }.detach()
     }
 
     /// Ends the thread after its current poll.
     public func stop() {
         stopped.store(true, ordering: .releasing)
+        functions.stop()
         bell.close()
     }
 
@@ -105,6 +113,7 @@ public final class PostgresPoller: Sendable {
             if let report {
                 last.withLock { $0 = report }
                 publish(report)
+                functions.want(report.state == .primary)
                 pace.follow(report)
                 followAddresses()
                 segments.follow(report, expectsSwitchover: expectsSwitchover.load(ordering: .acquiring))

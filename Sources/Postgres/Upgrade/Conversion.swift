@@ -32,6 +32,7 @@ struct Conversion {
         try Files.replaceDurably(roleFile, Array(source.firstRole.utf8))
         if source.archives { try Files.replaceDurably(files.archiveMarker, []) }
         try recordStateBeforeUpgrade()
+        try FunctionUpkeep.exposeForUpgrade(instance)
         try PrepareStop(successor: nil).run(in: context)
         try files.advance(&record, to: .prepared)
     }

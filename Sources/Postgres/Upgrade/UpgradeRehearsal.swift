@@ -34,6 +34,18 @@ struct UpgradeRehearsal {
         report.seconds = Double((began.elapsed + converted.elapsed).milliseconds) / 1000
     }
 
+    /// The dump usually lacks the schema `matriarch`, but a view may need it. The dump creates its databases
+    /// from `template0`.
+    private func createFunctions(in old: ScratchCluster, by session: Connection) throws {
+        let deadline = Deadline.after(UpgradeSource.queryTimeout)
+        _ = try session.query("alter database template0 allow_connections true", until: deadline)
+        for database in ["template0", "template1", "postgres"] {
+            _ = try Connection.open(old.parameters, inOneOf: [database], until: deadline)
+                .command(ApplicationFunctions.creation, until: deadline)
+        }
+        _ = try session.query("alter database template0 allow_connections false", until: deadline)
+    }
+
     /// Leaves out what would reach beyond the copy: tablespaces, subscriptions and passwords.
     private func copySchema(to old: ScratchCluster) throws -> [Finding] {
         let dump = UpgradeCheck(instance).place.directory + "/schema.sql"
@@ -47,12 +59,17 @@ struct UpgradeRehearsal {
             ])
         var loader = old.parameters
         loader["options"] = SessionOptions.ofDumpLoader(on: instance.version)
-        let said = try old.running { _ in
-            try old.run(
+        let said = try old.running { session in
+            try createFunctions(in: old, by: session)
+            return try old.run(
                 "psql", ["-X", "-q", "--output=/dev/null", "--file=\(dump)", loader.asConnectionString])
         }
+        let expected = [
+            "role \"\(source.firstRole)\" already exists", "schema \"matriarch\" already exists",
+            "function \"wait_for_lsn\" already exists with same argument types",
+        ]
         let errors = said.split(separator: "\n").compactMap { $0.firstMatch(of: #/: ERROR:  (.*)/#)?.1 }
-            .filter { $0 != "role \"\(source.firstRole)\" already exists" }
+            .filter { !expected.contains(String($0)) }
         guard let first = errors.first else { return [] }
         let text =
             "the upgrade was tested on an incomplete copy of the schema: \(errors.count) statements "

@@ -61,6 +61,33 @@ extension RealPostgres {
             }
         }
 
+        @Test("wait_for_lsn and a view that calls it survive, and dumps leave the function out again")
+        func applicationFunctions() throws {
+            let cluster = try Arena.makeCluster(nodes: 1)
+            defer { _ = try? cluster.destroy() }
+            let node = cluster.nodes[0]
+            try cluster.start()
+            try cluster.until(.whole([node.name]), within: Arena.timeout)
+            func value(_ statement: String, in database: String) throws -> String? {
+                try Session(node.database.to(database), within: .seconds(10)).value(statement)
+            }
+            let call = "select matriarch.wait_for_lsn('0/0')"
+            for name in ["viewing", "unused"] { _ = try value("create database \(name)", in: "postgres") }
+            _ = try value("create view v as \(call)", in: "viewing")
+            #expect(try !node.upgrade().contains("incomplete copy"))
+            #expect(try value("table v", in: "viewing") == "t")
+            let hidden = """
+                select count(*) from pg_depend where deptype = 'e'
+                and classid = 'pg_namespace'::regclass and objid = 'matriarch'::regnamespace
+                """
+            for name in ["postgres", "template1", "viewing", "unused"] {
+                #expect(try value(call, in: name) == "t")
+                try cluster.until("dumps of \(name) leave the schema out") {
+                    try value(hidden, in: name) == "1"
+                }
+            }
+        }
+
         @Test("An adopted primary alone has another first role, no checksums and other segments")
         func adopted() throws {
             let cluster = try Cluster.forAdoption(joiners: 1)

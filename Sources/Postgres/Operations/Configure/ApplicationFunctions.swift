@@ -1,15 +1,33 @@
-/// Installs the schema `matriarch` for applications, in the template and so in each database made from it.
-struct ApplicationFunctions {
-    let context: OperationContext
+internal import Platform
 
-    /// These let a client read its own writes on a standby, with the `pg_current_wal_insert_lsn()` that it
-    /// took after its commit.
-    private static let functions = [
-        "create schema if not exists matriarch",
-        "grant usage on schema matriarch to public",
-        """
-        create or replace function matriarch.wait_for_lsn(target pg_lsn, patience interval default '5 s')
-        returns boolean language plpgsql as $$
+/// The schema `matriarch` with the function `wait_for_lsn`, in the database of one session
+/// (docs/decisions/0020-functions-outside-dumps.md).
+///
+/// New databases inherit both from `template1`, so a dump that contained them could not be restored there.
+/// They are therefore *hidden*: they are members of the extension `plpgsql`, which pg_dump leaves out.
+struct ApplicationFunctions {
+    let session: Connection
+    let deadline: Deadline
+
+    enum State: String {
+        /// The database has neither the schema nor any relation, so a dump with the schema may yet arrive.
+        case empty
+        /// The database is in use, and lacks the schema.
+        case missing
+        /// The schema holds only the agent's function, and dumps contain both.
+        case visible
+        case hidden
+        /// A user has changed the function or added an object, and dumps lack the schema for it.
+        case wronglyHidden
+        /// The schema belongs to the user, or the database lacks PL/pgSQL. The agent changes nothing.
+        case foreign
+    }
+
+    private static let signature = "matriarch.wait_for_lsn(pg_lsn, interval)"
+
+    /// The agent recognizes its function by this text, which is the same in all releases.
+    private static let body = """
+
         begin
             for look in 0 .. ceil(extract(epoch from patience) * 200)::bigint loop
                 if not pg_is_in_recovery() or pg_last_wal_replay_lsn() >= target then return true; end if;
@@ -17,24 +35,139 @@ struct ApplicationFunctions {
             end loop;
             return false;
         end
-        $$
-        """,
-        """
-        comment on function matriarch.wait_for_lsn is
-        'Waits until this server shows what the primary had written at that place; false when not in time.'
-        """,
-    ]
 
-    /// Creates the functions if they are missing, which happens once in a cluster's life.
-    func reconcileFunctions(_ session: Connection) throws(PostgresError) {
-        let known = "select to_regprocedure('matriarch.wait_for_lsn(pg_lsn, interval)') is not null"
-        if try session.query(known, until: context.deadline).value == "t" { return }
-        let template = context.instance.localParameters.merging(["dbname": "template1"]) { $1 }
-        for statement in Self.functions {
-            _ = try Connection.open(template, until: context.deadline).query(
-                statement, until: context.deadline)
+        """
+
+    /// The function lets a client read its own writes on a standby, with the `pg_current_wal_insert_lsn()`
+    /// that the client took after its commit.
+    private static let definition = """
+        create or replace function matriarch.wait_for_lsn(target pg_lsn, patience interval default '5 s')
+        returns boolean language plpgsql as $$\(body)$$;
+        """
+
+    /// These statements create the objects as ordinary ones, which dumps contain.
+    static let creation = """
+        create schema if not exists matriarch;
+        grant usage on schema matriarch to public;
+        \(definition)
+        comment on function \(signature) is
+        'Waits until this server shows what the primary had written at that place; false when not in time.';
+        """
+
+    /// Selects the name of the `State`. The OIDs of users' objects begin at 16384.
+    private static let stateQuery = """
+        select case
+            when not exists (select from pg_extension where extname = 'plpgsql') then 'foreign'
+            when n.oid is null then
+                case when exists (select from pg_class where oid >= 16384) then 'missing' else 'empty' end
+            when p.oid is not null and not exists (
+                select from pg_depend where refclassid = 'pg_namespace'::regclass and refobjid = n.oid
+                and deptype = 'n' and (classid, objid) <> ('pg_proc'::regclass, p.oid))
+            then case e.extname when 'plpgsql' then 'hidden' when '' then 'visible' else 'foreign' end
+            when e.extname = 'plpgsql' then 'wronglyHidden'
+            else 'foreign' end
+        from (values (1)) one
+        left join pg_namespace n on n.nspname = 'matriarch'
+        left join pg_proc p on p.oid = to_regprocedure('\(signature)') and p.prosrc = $$\(body)$$
+            and not p.prosecdef and p.proconfig is null
+        cross join lateral (
+            select coalesce(min(extname::text), '') as extname
+            from pg_depend join pg_extension x on x.oid = refobjid
+            where classid = 'pg_namespace'::regclass and objid = n.oid and deptype = 'e') e
+        """
+
+    /// Hides both objects or neither. If only the function were a member, `drop schema matriarch cascade`
+    /// would drop `plpgsql`, and with it every function in that language.
+    ///
+    /// `alter extension` records the privileges as initial ones, which dumps leave out. The users' own grants
+    /// are set aside meanwhile, so that they stay in dumps. The record then names only the bootstrap
+    /// superuser, who can't be dropped. It is marked as made by initdb, because pg_upgrade would otherwise
+    /// repeat the grant in the new cluster, where the schema does not exist.
+    private static let hiding = """
+        do $hide$
+        declare
+            schema_id oid := to_regnamespace('matriarch');
+            function_id oid := to_regprocedure('\(signature)');
+            schema_acl aclitem[];
+            function_acl aclitem[];
+        begin
+            if (\(stateQuery)) <> 'visible' then return; end if;
+            -- A restore without owners or privileges leaves the schema to one role.
+            if exists (select from pg_namespace n join pg_roles r on r.oid = nspowner
+                       where n.oid = schema_id and (nspacl is null or not rolsuper)) then
+                grant usage on schema matriarch to public;
+            end if;
+            execute format('alter schema matriarch owner to %I', pg_get_userbyid(10));
+            execute format('alter function \(signature) owner to %I', pg_get_userbyid(10));
+            -- The former owner may have changed the function since the check.
+            \(definition)
+            schema_acl := (select nspacl from pg_namespace where oid = schema_id);
+            function_acl := (select proacl from pg_proc where oid = function_id);
+            update pg_namespace set nspacl = acldefault('n', 10) || makeaclitem(0, 10, 'USAGE', false)
+            where oid = schema_id;
+            update pg_proc set proacl = null where oid = function_id;
+            alter extension plpgsql add schema matriarch;
+            alter extension plpgsql add function \(signature);
+            update pg_namespace set nspacl = schema_acl where oid = schema_id;
+            update pg_proc set proacl = function_acl where oid = function_id;
+            update pg_init_privs set privtype = 'i'
+            where classoid = 'pg_namespace'::regclass and objoid = schema_id;
+        end
+        $hide$;
+        """
+
+    /// Makes the schema and the function ordinary objects again.
+    private static let exposure = """
+        do $$
+        declare
+            member text;
+        begin
+            for member in
+                select o.type || ' ' || o.identity
+                from pg_depend d join pg_extension x on x.oid = refobjid,
+                     pg_identify_object(classid, objid, 0) o
+                where deptype = 'e' and extname = 'plpgsql' and objid >= 16384
+                and (classid = 'pg_namespace'::regclass and o.name = 'matriarch'
+                     or classid = 'pg_proc'::regclass and objid in (
+                         select oid from pg_proc
+                         where pronamespace = to_regnamespace('matriarch') or proname = 'wait_for_lsn'))
+            loop
+                execute 'alter extension plpgsql drop ' || member;
+            end loop;
+        end
+        $$
+        """
+
+    func state() throws(PostgresError) -> State {
+        let name = try session.query(Self.stateQuery, until: deadline).value ?? ""
+        guard let state = State(rawValue: name) else {
+            throw PostgresError.refused("examining the schema matriarch", "the answer was \"\(name)\"")
         }
+        return state
+    }
+
+    /// Statements that are sent as one text are one transaction, so no dump sees the objects.
+    func create() throws(PostgresError) {
+        _ = try session.command(Self.creation + Self.hiding, until: deadline)
+    }
+
+    func hide() throws(PostgresError) { _ = try session.command(Self.hiding, until: deadline) }
+
+    func expose() throws(PostgresError) {
+        guard [.hidden, .wronglyHidden].contains(try state()) else { return }
+        _ = try session.command(Self.exposure, until: deadline)
+    }
+
+    /// Creates the objects in `template1` and in the agent's own database, if the latter lacks them. That
+    /// happens once in a cluster's life, before the first client can create a database.
+    func createIfFirst(on instance: PostgresInstance) throws(PostgresError) {
+        let known = "select to_regprocedure('\(Self.signature)') is not null"
+        if try session.query(known, until: deadline).value == "t" { return }
+        try Self(
+            session: Connection.open(instance.localParameters, inOneOf: ["template1"], until: deadline),
+            deadline: deadline
+        ).create()
         // This database comes last, because its function shows that the template has one too.
-        for statement in Self.functions { _ = try session.query(statement, until: context.deadline) }
+        try create()
     }
 }

@@ -36,7 +36,8 @@ struct Configure {
             tryToReconcileSlots(session, configuration.slots, in: context)
             try SlotCopies(context: context).releaseSlotCopies(session)
             attempt(orWarn: "the SQL functions for applications (schema matriarch) can't be created") {
-                try ApplicationFunctions(context: context).reconcileFunctions(session)
+                try ApplicationFunctions(session: session, deadline: context.deadline)
+                    .createIfFirst(on: context.instance)
             }
             do { try ReadOnlyMode(context: context, session: session).reconcile(configuration) } catch {
                 // Reads and failovers must not wait for a lock on the operator's role.
