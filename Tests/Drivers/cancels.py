@@ -17,13 +17,12 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-DIRECTORY, SCENE, *ADDRESSES = sys.argv[1:]
 CONTEXT = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 CONTEXT.check_hostname, CONTEXT.verify_mode = False, ssl.CERT_NONE
 
 
-def connect(address: str, tls: bool) -> socket.socket:
-    line = socket.create_connection((address, 5432), timeout=120)
+def connect(address: str, tls: bool, port: int = 5432) -> socket.socket:
+    line = socket.create_connection((address, port), timeout=120)
     if tls:
         line.sendall(struct.pack("!II", 8, 80877103))
     return line
@@ -45,8 +44,8 @@ def query(text: str) -> bytes:
 
 
 class Session:
-    def __init__(self, address: str, tls: bool) -> None:
-        self.line, self.key = shake_hands(connect(address, tls), tls), b""
+    def __init__(self, address: str, tls: bool, port: int = 5432) -> None:
+        self.line, self.key = shake_hands(connect(address, tls, port), tls), b""
         self.input = self.line.makefile("rb")
         self.line.sendall(frame(b"", b"\0\3\0\0user\0app\0database\0postgres\0\0"))
         self.read()
@@ -145,4 +144,6 @@ def main() -> None:
     assert patient.outcome() == "done"
 
 
-main()
+if __name__ == "__main__":
+    DIRECTORY, SCENE, *ADDRESSES = sys.argv[1:]
+    main()

@@ -22,7 +22,7 @@ struct Bench {
     private enum Part: String, CaseIterable {
         case commits, proxy, addresses, returns, checks, moves, faults, switchover, crash, boot, rejoin, idle
         case warmth, copies, tls, backups, archive, moving, tuning, upgrade, sessions, promotion, repository
-        case large, databases, drill
+        case large, databases, drill, neighbours
 
         /// No release may be slower in these than the one before: `--only-releases`.
         static let besideReleases: [Part] = [.switchover, .crash, .boot, .rejoin, .idle]
@@ -106,6 +106,7 @@ struct Bench {
             case .drill: try DrillBench().measure(runs: runs)
             case .promotion: try PromotionBench().measure(runs: runs)
             case .sessions: try SessionBench(runs: runs).measure()
+            case .neighbours: try NeighbourBench(runs: runs).measure()
             case .tuning: try TuningBench(runs: runs).measure()
             case .upgrade: try UpgradeBench(runs: runs).measure()
             case .large where only == nil:

@@ -13,6 +13,8 @@ struct ProxyBench {
     private static let timeout: Duration = .seconds(120)
     private static let idleSessions = 2000
     private static let copyMegabytes = 1024
+    /// The values of `proxy_tls`. The loads use TLS, which HAProxy always passes through.
+    private static let tlsModes = ["terminate", "passthrough"]
 
     /// The password `bench` after one round of hashing. The usual 4096 hide whatever a proxy adds to a login.
     private static let quickVerifier =
@@ -41,20 +43,30 @@ struct ProxyBench {
 
     func measure() throws {
         printLine("\nThe proxy on 5432 beside HAProxy and none at all, before one Postgres, in turn:")
+        for mode in Self.tlsModes {
+            let cluster = try start(nodes: 1, tls: mode)
+            let node = try cluster.primary()
+            let ours = Way(name: "ours", endpoint: node.entrance, processes: [try node.process(.relay)])
+            try compare(ours, in: cluster)
+        }
+    }
+
+    private func start(nodes: Int, tls mode: String) throws -> Cluster {
+        printLine("\nWith proxy_tls = \(mode); the clients use TLS, and HAProxy passes it through:")
         ProcessUsage.raiseDescriptorLimit()
-        let cluster = try Cluster(Cluster.Options(nodes: 1, placement: .loopback))
+        let cluster = try Cluster(
+            Cluster.Options(nodes: nodes, placement: .loopback, settings: ["proxy_tls": mode]))
         try cluster.start()
-        let node = try cluster.primary()
-        try compare(
-            Way(name: "ours", endpoint: node.entrance, processes: [try node.process(.relay)]), in: cluster)
+        return cluster
     }
 
     /// With rules that name an address a client of another node passes two of our proxies, and one HAProxy.
     func measureWithAddressRules() throws {
         printLine("\nAnother node's 5432 with address rules, beside HAProxy and no proxy at all, in turn:")
-        ProcessUsage.raiseDescriptorLimit()
-        let cluster = try Cluster(Cluster.Options(nodes: 2, placement: .loopback))
-        try cluster.start()
+        for mode in Self.tlsModes { try measureWithAddressRules(in: try start(nodes: 2, tls: mode)) }
+    }
+
+    private func measureWithAddressRules(in cluster: Cluster) throws {
         try cluster.until(cluster.isWhole, within: Self.timeout)
         let primary = try cluster.primary()
         let other = cluster.others(than: primary)[0]
@@ -163,21 +175,9 @@ struct ProxyBench {
             }
         }
         let ratios = zip(figures[1], figures[2]).map { load.isRate ? $1 / $0 : $0 / $1 }
-        return [load.name] + figures.map { "\(median($0).rounded(toPlaces: 0))\(load.unit)" }
-            + [spread(ratios)] + costs.dropFirst().map { "\(median($0).rounded(toPlaces: 1)) µs" }
-            + [spread(zip(costs[2], costs[1]).map(/))]
-    }
-
-    /// The median, and the range of the middle half.
-    private func spread(_ ratios: [Double]) -> String {
-        let (sorted, quarter) = (ratios.sorted().map { $0.rounded(toPlaces: 2) }, ratios.count / 4)
-        let middle = "\(sorted[quarter])–\(sorted[ratios.count - 1 - quarter])"
-        return "\(median(ratios).rounded(toPlaces: 2)) [\(middle)]"
-    }
-
-    private func median(_ values: [Double]) -> Double {
-        let sorted = values.sorted()
-        return (sorted[(values.count - 1) / 2] + sorted[values.count / 2]) / 2
+        return [load.name] + figures.map { "\($0.median.rounded(toPlaces: 0))\(load.unit)" }
+            + [ratios.spread] + costs.dropFirst().map { "\($0.median.rounded(toPlaces: 1)) µs" }
+            + [zip(costs[2], costs[1]).map(/).spread]
     }
 
     private func measureIdle(_ way: Way) throws {
@@ -187,7 +187,7 @@ struct ProxyBench {
         }
         let bytes = try footprint() - before
         let each = (Double(bytes) / Double(sessions.count) / 1024).rounded(toPlaces: 1)
-        printLine("  \(way.name): \(each) kB for each of \(sessions.count) idle sessions")
+        printLine("  \(way.name): \(each) kB for each of \(sessions.count) idle sessions without TLS")
     }
 
     /// How long after a new primary has opened writes come through the nodes' 5432 again.

@@ -32,8 +32,8 @@ struct SessionBench {
         return try cluster.nodes[0].demand(words, within: Self.timeout)
     }
 
-    private func set(_ mode: String, _ cluster: Cluster) throws {
-        try order(cluster, "config", "set", "proxy_sessions=\(mode)")
+    private func set(_ mode: String, tls: String = "terminate", _ cluster: Cluster) throws {
+        try order(cluster, "config", "set", "proxy_sessions=\(mode)", "proxy_tls=\(tls)")
         // The next heartbeat brings the setting to the proxies.
         pause(.seconds(1))
     }
@@ -42,22 +42,26 @@ struct SessionBench {
         let primary = try cluster.primary()
         try PgBench.prepare(primary.database, scale: 10)
         let pooler = try TLSPooler(before: primary, in: cluster)
-        let ways = [("close", primary.entrance), ("keep", primary.entrance), ("keep", pooler.endpoint)]
+        let ways = [
+            (name: "keep", mode: "keep", tls: "terminate", endpoint: primary.entrance),
+            (name: "close, terminate", mode: "close", tls: "terminate", endpoint: primary.entrance),
+            (name: "close, passthrough", mode: "close", tls: "passthrough", endpoint: primary.entrance),
+            (name: "PgBouncer", mode: "keep", tls: "terminate", endpoint: pooler.endpoint),
+        ]
         var rates: [[Double]] = ways.map { _ in [] }
         for round in 0..<2 * runs {
             for place in ways.indices.map({ ($0 + round) % ways.count }) {
-                try set(ways[place].0, cluster)
+                try set(ways[place].mode, tls: ways[place].tls, cluster)
                 let result = try PgBench.run(
-                    ways[place].1, ["-S", "-M", "prepared"], clients: 16, for: .seconds(3))
+                    ways[place].endpoint, ["-S", "-M", "prepared"], clients: 16, for: .seconds(3))
                 rates[place].append(result.perSecond)
             }
         }
-        func median(_ values: [Double]) -> Double { values.sorted()[values.count / 2] }
         var table = Table(["", "reads a second", "keep : this"])
-        for (name, own) in zip(["close", "keep", "PgBouncer"], rates) {
+        for (way, own) in zip(ways, rates) {
             table.add([
-                name, median(own).rounded(toPlaces: 0),
-                median(zip(rates[1], own).map(/)).rounded(toPlaces: 2),
+                way.name, own.median.rounded(toPlaces: 0),
+                zip(rates[0], own).map(/).median.rounded(toPlaces: 2),
             ])
         }
         printLine(
@@ -89,9 +93,8 @@ struct SessionBench {
         for (name, alone, crowded) in [("close", closedAlone, closed), ("keep", keptAlone, kept)] {
             table.add([name, "\(alone)", "\(crowded)", (crowded.median / alone.median).rounded(toPlaces: 2)])
         }
-        printLine(
-            "\nThe longest wait in a switchover; a busy client writes ten times a second:\n\(table.text)"
-        )
+        printLine("\nThe longest wait in a switchover, with proxy_tls = terminate.")
+        printLine("A busy client writes ten times a second:\n\(table.text)")
     }
 
     private func idle(_ entrances: [Endpoint]) throws -> [Session] {
