@@ -1,12 +1,12 @@
 """Runs the test suite of psycopg 3 or asyncpg, and compares two runs (DriverSuiteTests).
 
 suites.py run ROOM DRIVER RESULT: with the server in libpq's environment. ROOM is that of scripts/driver-suites.
-suites.py compare DIRECT OTHER [MODE]: the two results must be the same. With switchovers under MODE, which is that of
-`proxy_sessions`, they may differ as the manual says.
+suites.py compare DIRECT OTHER [MODE [SWITCHOVERS]]: the two results must be the same. With switchovers under
+MODE, which is that of `proxy_sessions`, they may differ as docs/internals/testing.md says. SWITCHOVERS is the
+number of switchovers during the run, by default 1.
 """
 
 import contextlib
-import inspect
 import json
 import os
 import re
@@ -14,7 +14,6 @@ import sys
 import tempfile
 from pathlib import Path
 
-import asyncpg.connect_utils
 import asyncpg.protocol
 import psycopg.errors
 import pytest
@@ -30,16 +29,69 @@ WORDS = {
 }
 ENDED = re.compile(r"57P01|terminating connection due to administrator command")
 CLOSED = "InterfaceError: connection is closed"
-# These tests give a statement less time than a switchover takes.
+# A switchover terminates the sessions of the running test. With `close` it also terminates the connection
+# that several tests share, which fails a second test. With `keep` most sessions move instead.
+ENDED_PER_SWITCHOVER = {"close": 2, "keep": 1}
+# However many switchovers there were, at most this share of the tests may fail with 57P01.
+ENDED_SHARE = 0.1
+# These tests of asyncpg give a statement or a login less time than a switchover takes.
 WAITED = re.compile(r"\ATimeoutError|\AAssertionError: running block took")
-# A session that has moved keeps the process ID of its login, which then names no process of its own.
-ASKS_FOR_PROCESS = re.compile(r"\.backend_pid|\.get_server_pid")
-UNEXPECTED = re.compile(r"\A(assert |AssertionError|Failed: DID NOT RAISE)")
-# After a cancel the server's 57P01 waits for replication as any reply does, and a drain confirms none.
-LOST = re.compile(
-    r"\A.*(closed in the middle of operation|connection is closed|closed .*unexpectedly|EOF detected"
-    r"|TransactionStatus\.UNKNOWN)"
+IMPATIENT = {
+    "test_cancellation.py": ["test_cancellation_01"],
+    "test_introspection.py": ["test_introspection_on_large_db"],
+    "test_pool.py": [
+        "test_pool_04",
+        "test_pool_09",
+        "test_pool_handles_inactive_connection_errors",
+        "test_pool_remote_close",
+    ],
+    "test_timeout.py": [
+        "test_command_timeout_01",
+        "test_timeout_01",
+        "test_timeout_02",
+        "test_timeout_03",
+        "test_timeout_04",
+        "test_timeout_06",
+    ],
+}
+# After a move, the driver still reports the process ID of the login. These tests compare that ID with the
+# sender of a notification.
+OTHER_SENDER = re.compile(
+    r"\AAssertionError: (assert \d\d+ == \d\d+\n|Tuples differ: .*\s+First differing element 1:\n\d+\n\d+\n)"
 )
+COMPARE_SENDER = {
+    "test_listeners.py": ["test_listen_01", "test_listen_02", "test_listen_notletters"],
+    "test_notify.py": ["test_notify_handlers"],
+    "test_pgconn.py": ["test_notify"],
+}
+# These tests of psycopg pass that ID to pg_terminate_backend(), and fail because the session survives.
+SURVIVED = re.compile(
+    r"\A(Failed: DID NOT RAISE|assert 0 == 1\n|assert \d+ (not in \{|!= \d+\n))"
+)
+TERMINATE_BY_ID = {
+    "test_connection.py": [
+        "test_broken",
+        "test_context_inerror_rollback_no_clobber",
+        "test_right_exception_on_server_disconnect",
+    ],
+    "test_pool.py": [
+        "test_connect_check",
+        "test_connect_no_check",
+        "test_getconn_check",
+        "test_stats_check",
+    ],
+    "test_pool_common.py": ["test_check_connection"],
+    "test_transaction.py": ["test_context_inerror_rollback_no_clobber"],
+}
+# For each mode, the tests that may fail in a switchover, and the failure that they may show.
+EXCUSES = {
+    "close": [(IMPATIENT, WAITED)],
+    "keep": [
+        (IMPATIENT, WAITED),
+        (COMPARE_SENDER, OTHER_SENDER),
+        (TERMINATE_BY_ID, SURVIVED),
+    ],
+}
 # asyncio reports the error of a task when it collects the task, which may be in a later test.
 LOST_TASK = re.compile(
     r"Task exception was never retrieved:\n.* coro=<(\w+)\.(\w+)\.<locals>"
@@ -47,14 +99,10 @@ LOST_TASK = re.compile(
 
 
 class Watch:
-    """Notes each test's outcome, and whether its driver has got a 57P01. asyncpg shows that to nobody.
-
-    An outcome's traits say whether a `cancel` may have hit the test's connections, and whether it uses a `process` ID.
-    """
+    """Notes each test's outcome, and whether its driver has got a 57P01. asyncpg shows that to nobody."""
 
     def __init__(self):
         self.outcomes, self.is_told, self.group_told = {}, False, None
-        self.traits, self.is_shared_exposed = [], False
         receive = asyncpg.protocol.Protocol.data_received
         make = psycopg.errors.AdminShutdown.__init__
 
@@ -68,29 +116,10 @@ class Watch:
 
         asyncpg.protocol.Protocol.data_received = received
         psycopg.errors.AdminShutdown.__init__ = made
-        self.note_cancels(asyncpg.connect_utils, "_cancel")
-        self.note_cancels(psycopg.BaseConnection, "_should_cancel")
-
-    def note_cancels(self, owner, name):
-        cancel = getattr(owner, name)
-
-        def noted(*words, **named):
-            self.is_shared_exposed = True
-            if "cancel" not in self.traits:
-                self.traits.append("cancel")
-            return cancel(*words, **named)
-
-        setattr(owner, name, noted)
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item):
         self.is_told = False
-        source = inspect.getsource(item.function)
-        self.traits = ["process"] if ASKS_FOR_PROCESS.search(source) else []
-        # A cancel inside TLS may be for any session, so the proxies have held this one's replies too.
-        if "svcconn" in item.fixturenames and self.is_shared_exposed:
-            self.traits.append("cancel")
-            self.is_shared_exposed = False
         # All tests of psycopg share this connection.
         for shared in item._fixtureinfo.name2fixturedefs.get("svcconn", ()):
             if shared.cached_result and getattr(
@@ -110,7 +139,7 @@ class Watch:
             self.group_told = group
         was_told = group == self.group_told and CLOSED in text
         is_told = self.is_told or was_told
-        self.outcomes[report.nodeid] = (outcome, text, is_told, self.traits)
+        self.outcomes[report.nodeid] = (outcome, text, is_told)
 
 
 def run(room, driver, result):
@@ -133,25 +162,47 @@ def has_task_of_ended_test(name, text, found):
     return bool(owners) and all(owner in found and found[owner][2] for owner in owners)
 
 
-def compare(direct, other, mode=None):
+def is_excused(name, text, mode):
+    """A list's entry covers all parameters of a test, and the test's twin in psycopg's `_async` file."""
+    path, *_, test = name.partition("[")[0].split("::")
+    file = Path(path).name.replace("_async.py", ".py")
+    return any(
+        test in tests.get(file, ()) and failure.search(text)
+        for tests, failure in EXCUSES[mode]
+    )
+
+
+def compare(direct, other, mode=None, switchovers=1):
     expected, found = (json.loads(Path(path).read_text()) for path in (direct, other))
     passed = sum(outcome == "passed" for outcome, *_ in expected.values())
     assert passed > 200, f"only {passed} tests pass directly"
-    ended, wrong = 0, []
+    ended, noticed, wrong = [], [], []
     for name, (outcome, *_) in expected.items():
-        result, text, is_told, traits = found.get(name, ("missing", "", False, []))
+        result, text, is_told, *_ = found.get(name, ("missing", "", False))
         if result in (outcome, "passed"):
             continue
         is_told = is_told or has_task_of_ended_test(name, text, found)
-        has_moved = mode == "keep" and "process" in traits and UNEXPECTED.search(text)
-        is_cut = mode == "close" and "cancel" in traits and LOST.search(text)
         if mode and (is_told or ENDED.search(text)):
-            ended += 1
-        elif mode and (WAITED.search(text) or has_moved or is_cut):
+            ended.append(name)
+        elif mode and is_excused(name, text, mode):
+            noticed.append(name)
             print(f"{name} has noticed a switchover")
         else:
             wrong.append(f"{name}: {result}: {text[:600]}")
-    print(f"{passed} pass directly; {ended} have ended with 57P01")
+    print(f"{passed} pass directly; {len(ended)} have ended with 57P01")
+    if mode:
+        most = min(
+            ENDED_PER_SWITCHOVER[mode] * int(switchovers), int(ENDED_SHARE * passed)
+        )
+        if len(ended) > most:
+            wrong.append(
+                f"at most {most} tests may end with 57P01, but these did: {ended}"
+            )
+        # A switchover pauses only the test that is running.
+        if len(noticed) > int(switchovers):
+            wrong.append(
+                f"{len(noticed)} tests noticed {switchovers} switchovers: {noticed}"
+            )
     sys.exit("\n".join(wrong) or None)
 
 

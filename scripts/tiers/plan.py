@@ -123,6 +123,7 @@ WITHOUT_CLUSTER = [
         note="checks the format of changed files; half a minute at first",
     ),
     Stage("runner", "/usr/bin/python3 -B Tests/Runner/runs.py", share=1),
+    Stage("judge", "/usr/bin/python3 -B Tests/Drivers/judging.py", share=1),
     Stage(
         "targets",
         tests=WAITING,

@@ -20,8 +20,10 @@ extension RealPostgres {
         /// On a cluster of its own, since the tests leave roles and databases behind.
         ///
         /// - Parameter mode: of `proxy_sessions`; nil for port 5433.
+        /// - Returns: the number of switchovers during the run.
+        @discardableResult
         private func run(_ driver: String, into result: String, with mode: String?, isMoving: Bool = false)
-            throws
+            throws -> Int
         {
             let cluster = try Arena.makeCluster(
                 lease: Arena.longLease, settings: ["proxy_sessions": mode ?? "close"])
@@ -35,18 +37,22 @@ extension RealPostgres {
             ]
             let isOver = Published(!isMoving)
             let switching = try Beside {
+                var count = 0
                 while !isOver.value {
                     try primary.order("switchover")
+                    count += 1
                     try cluster.until(cluster.bearsALoss, within: Arena.timeout)
                     pause(.seconds(Int.random(in: 2...6)))
                 }
+                return count
             }
             let ran = Result {
                 try Self.suites(["run", Self.room, driver, result], environment: environment)
             }
             isOver.value = true
-            try switching.value()
+            let switchovers = try switching.value()
             _ = try ran.get()
+            return switchovers
         }
 
         @Test func asyncpg() throws { try expectResults(of: "asyncpg") }
@@ -59,10 +65,10 @@ extension RealPostgres {
             try run(driver, into: direct, with: nil)
             for (mode, isMoving) in [("keep", false), ("keep", true), ("close", false), ("close", true)] {
                 let name = isMoving ? "\(mode), moving" : mode
-                try run(driver, into: directory.file(name), with: mode, isMoving: isMoving)
+                let switchovers = try run(driver, into: directory.file(name), with: mode, isMoving: isMoving)
                 let told = try Self.suites(
-                    ["compare", direct, directory.file(name)] + (isMoving ? [mode] : []))
-                print("\(driver), \(name): \(told)")
+                    ["compare", direct, directory.file(name)] + (isMoving ? [mode, "\(switchovers)"] : []))
+                print("\(driver), \(name), \(switchovers) switchovers: \(told)")
             }
         }
     }
