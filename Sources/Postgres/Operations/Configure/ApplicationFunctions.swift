@@ -1,7 +1,7 @@
 internal import Platform
 
 /// The schema `matriarch` with the function `wait_for_lsn`, in the database of one session
-/// (docs/decisions/0020-functions-outside-dumps.md).
+/// (docs/decisions/0021-functions-outside-dumps.md).
 ///
 /// New databases inherit both from `template1`, so a dump that contained them could not be restored there.
 /// They are therefore *hidden*: they are members of the extension `plpgsql`, which pg_dump leaves out.
