@@ -124,14 +124,12 @@ extension Session {
         beginTalk()
         (received, packet) = ([], .session)
         if leg != .hop { login = LoginWatch(isEncrypted: false) }
-        let (followed, shown, actual) = (
-            follow(startup: startup), greeting.certificate.binding, serverTLS.binding
-        )
+        let followed = follow(startup: startup)
         followed.perform { () throws(FollowedSession.Stop) in
             try followed.send(toServer: startup)
-            if isStranger || shown != actual {
+            if !serverTLS.hasShown(greeting.certificate) {
                 followed.rebinding = ChannelRebinding(
-                    shown: shown, actual: actual, isStranger: isStranger,
+                    shown: greeting.certificate.binding, actual: serverTLS.binding, isStranger: isStranger,
                     user: StartupPacket.user(in: startup))
             }
             try Array(greeting.plain[startup.count...]).lend { bytes throws(FollowedSession.Stop) in

@@ -46,6 +46,9 @@ final class TLSLeg: @unchecked Sendable {
     /// Whether the client has named the protocol of PostgreSQL by ALPN.
     var hasAgreedOnProtocol: Bool { tls_has_protocol(handle) }
 
+    /// Whether the server behind this leg has presented that certificate, and proved that it has the key.
+    func hasShown(_ certificate: ServerCertificate) -> Bool { tls_identity_is_of(certificate.handle, handle) }
+
     /// The data that binds a SCRAM exchange to the server's certificate.
     var binding: [UInt8] {
         var binding = [UInt8](repeating: 0, count: Int(TLS_BINDING_BYTES))
@@ -119,7 +122,7 @@ final class ServerKeys {
 
     /// The certificate that a server has shown; nil without its key.
     func certificate(of server: TLSLeg) -> ServerCertificate? {
-        if let lastShown, tls_identity_is_of(lastShown.handle, server.handle) { return lastShown }
+        if let lastShown, server.hasShown(lastShown) { return lastShown }
         lastShown = ServerCertificate(tls_identity_of(handle, server.handle))
         return lastShown
     }

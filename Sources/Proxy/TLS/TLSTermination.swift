@@ -45,8 +45,15 @@ final class TLSTermination {
 
     /// Whether the proxy tries to terminate the TLS of a session that has its connection to a server.
     func terminates(_ session: Session) -> Bool {
-        // The proxy beside the server reads a session that hops there, unless this proxy must keep it.
-        (session.leg != .hop || worker.keeper.keeps(session)) && mayTerminate(session, for: session.target)
+        isReadHere(session) && mayTerminate(session, for: session.target)
+    }
+
+    /// The proxy beside the server reads a session that hops there, unless this proxy must keep it.
+    private func isReadHere(_ session: Session) -> Bool {
+        guard let route = worker.newestRoute, route.keepsAddresses, session.arrival == nil else {
+            return true
+        }
+        return route.member == worker.hopSettings?.node || worker.keeper.keeps(session)
     }
 
     /// Whether the settings ask for termination, and the client needs no TLS with Postgres itself.
@@ -83,7 +90,7 @@ final class TLSTermination {
     /// login costs Postgres nothing.
     func freshCertificate(of target: ProxyTarget, for session: Session) -> ServerCertificate? {
         guard session.wantsTLS, let seen, seen.server == target, seen.time.elapsed < Limit.freshCertificate,
-            mayTerminate(session, for: target)
+            isReadHere(session), mayTerminate(session, for: target)
         else { return nil }
         return seen.certificate
     }
