@@ -103,7 +103,7 @@ public struct AgentArguments: Hashable, Sendable {
         ("--run-proxy", "run matriarch-proxy with this node's settings; used by its systemd unit"),
         ("--adopt DIRECTORY", "take over an existing data directory (internal; use `matriarch adopt`)"),
         ("--release", "convert this node to plain Postgres (internal; use `matriarch release`)"),
-        ("--KEY VALUE", "set a setting; overrides the variable MATRIARCH_KEY and the configuration file"),
+        ("--KEY VALUE", "any setting, such as --node-name pg1; overrides the environment and the file"),
     ].map { (usage: $0.0, help: $0.1) }
 
     /// The text of `matriarchd --help`.

@@ -33,8 +33,8 @@ struct ConfigurationCheck {
         let (own, issuer) = (["tls_certificate_file", "tls_key_file"], "tls_ca_key_file")
         if configuration.isSet(issuer), let other = own.first(where: { configuration.isSet($0) }) {
             let problem =
-                "this setting cannot be combined with \(other), because the agent then issues the "
-                + "node's certificate itself; remove one of the two settings"
+                "this setting cannot be combined with \(other). To use your own node certificate, remove "
+                + "\(issuer). To let the agent issue the certificate, remove \(other)"
             return [contradiction([issuer], problem)]
         }
         let parts = (configuration.isSet(issuer) ? [issuer] : own) + ["tls_ca_file"]
@@ -84,8 +84,9 @@ struct ConfigurationCheck {
         let (region, home) = (configuration.region, configuration.primaryRegion)
         if region == home { return nil }
         let problem =
-            "this node is in region '\(region)' and has no peers, so it cannot bootstrap the cluster; "
-            + "set region = '\(home)', or set peers to join an existing cluster"
+            "this node cannot bootstrap the cluster, because it is in region '\(region)' and the first node "
+            + "must be in the primary region. Either set region = '\(home)', or set peers to join an "
+            + "existing cluster"
         return error(contradiction(["primary_region"], problem))
     }
 
@@ -136,9 +137,9 @@ struct ConfigurationCheck {
             found.append(
                 contradiction(
                     ["proxy_pooler_port", "proxy_socket_directory"],
-                    "a pooler must connect through the proxy's Unix socket, because proxy_port routes "
-                        + "to the pooler. First set proxy_socket_directory. Then configure the pooler to "
-                        + "connect to the socket in that directory"))
+                    "a pooler needs the proxy's Unix socket to reach the primary. First set "
+                        + "proxy_socket_directory. Then configure the pooler to connect to the socket in "
+                        + "that directory, not to proxy_port"))
         }
         if configuration.proxyProtocol == .on, configuration.proxyPoolerPort == 0 {
             found.append(
@@ -200,15 +201,15 @@ struct ConfigurationCheck {
         let timings = configuration.timings
         guard timings.roundTripBudget < Timings.leastRoundTrip else { return [] }
         let longest = timings.longestHeartbeat.milliseconds
-        let left = timings.roundTripBudget > .zero ? Quantity.text(timings.roundTripBudget) : "no time"
+        let left =
+            timings.roundTripBudget > .zero ? "only \(Quantity.text(timings.roundTripBudget))" : "no time"
         return [
             contradiction(
                 ["heartbeat_interval", "lease_duration"],
                 """
-                the heartbeat interval is too long for a lease of \(Quantity.text(timings.lease)); set \
-                heartbeat_interval to at most \(longest)ms, or increase lease_duration. After three lost \
-                heartbeats, a voter would have \(left) to answer, but needs at least \
-                \(Quantity.text(Timings.leastRoundTrip))
+                the heartbeat interval is too long for a lease of \(Quantity.text(timings.lease)). Three \
+                lost heartbeats would leave \(left) to renew the lease. Increase lease_duration, or set \
+                heartbeat_interval to at most \(longest)ms
                 """)
         ]
     }

@@ -87,12 +87,15 @@ public struct Setting: Sendable {
     public var changeText: String {
         switch change {
         case .reload: "To apply a change, reload the agent (systemctl reload matriarchd)."
-        case .restart: "To apply a change, restart only the agent (send it SIGUSR2)."
+        case .restart:
+            "To apply a change, restart only the agent (systemctl kill --kill-whom=main -s SIGUSR2 "
+                + "matriarchd). The agent restarts itself, and Postgres keeps running."
         case .nodeRestart: "To apply a change, restart the agent and Postgres (systemctl restart matriarchd)."
         case .joining: "The value cannot be changed after the node has joined the cluster."
         case .creation:
             "Applies to the whole cluster. The value in the file is used only when the cluster is created; "
-                + "editing the file later has no effect."
+                + "editing the file later has no effect. Only the primary region and the passwords "
+                + "can be changed later (`matriarch region move`, `matriarch password rotate`)."
         case .shared:
             "Applies to the whole cluster. The value in the file is used only when the cluster is created; "
                 + "to change it later, run `matriarch config set KEY=VALUE`."

@@ -15,11 +15,10 @@ extension Setting {
             help: """
                 What happens to a primary that loses contact with a majority of the voters, and so cannot \
                 renew its lease (see lease_duration). With 'stop', Postgres is killed. With 'suspend', \
-                Postgres is paused for up to 20s. If no other member was promoted in that time, Postgres \
-                continues and all sessions survive. 'suspend' applies only while commits wait for a \
-                synchronous standby. A primary that replicates asynchronously, or that has a \
-                watchdog_device, is always killed, as with 'stop'. Clusters that were created before release \
-                0.5 use 'stop'.
+                Postgres is paused for up to 20s. If the primary renews its lease in that time, Postgres \
+                continues and all sessions survive. If the time runs out or another member is promoted, \
+                Postgres is killed. 'suspend' requires synchronous replication and no watchdog_device; \
+                otherwise it acts like 'stop'. Clusters that were created before release 0.5 use 'stop'.
                 """),
         Setting(
             "heartbeat_interval", \.heartbeatInterval,
@@ -44,22 +43,19 @@ extension Setting {
             change: .nodeRestart,
             help: """
                 How long the guard (matriarch-guard) may be unresponsive before watchdog_device resets the \
-                machine. The cluster's lease_duration must be at least watchdog_timeout plus 2s, plus \
-                another 1s for every full 8s of watchdog_timeout. For example, a timeout of 8s needs a lease \
-                of 11s.
+                machine. The cluster's lease_duration must be longer than this timeout: by at least 2s for a \
+                timeout below 8s, by 3s from 8s, by 4s from 16s, and so on.
                 """),
         Setting(
             "synchronous_mode", \.synchronousMode, .choice, in: .failover, change: .shared,
             help: """
                 Controls whether a failover can lose acknowledged commits. With 'off', replication is \
-                asynchronous. A failover promotes the reachable standby with the most WAL, and commits that \
-                only the old primary had are lost. With 'quorum', no acknowledged commit is lost, because \
-                each commit waits until enough synchronous standbys have it. If too few standbys respond for \
-                longer than sync_drop, the primary stops waiting for them. There is then no automatic \
-                failover until those standbys are back. 'quorum_strict' is like 'quorum', but the primary \
-                never stops waiting, so commits block until the standbys are back. 'auto' behaves like 'off' \
-                until three data members in the primary region have valid data, and like 'quorum' from then \
-                on.
+                asynchronous, so a failover can lose the newest commits. With 'quorum_strict', a failover \
+                loses none, because each commit waits until enough standbys have it. If too few standbys \
+                respond, commits block until they are back. 'quorum' is the same, except that commits block \
+                only for the time set by sync_drop. The primary then continues without those standbys, and \
+                automatic failover is disabled until they are back. 'auto' starts as 'off', and becomes \
+                'quorum' once three members in the primary region have a complete copy of the database.
                 """),
         Setting(
             "maximum_lag_on_failover", \.maximumLagOnFailover, .size(0...(1 << 40)), in: .failover,
@@ -73,10 +69,10 @@ extension Setting {
             SettingKind<Duration>.duration(.seconds(1)...(.seconds(86_400))).orOff, in: .failover,
             change: .shared,
             help: """
-                A limit on a standby's replay backlog: the estimated time that it needs to replay the WAL \
-                that it has already received. If the estimate stays above this limit for 30 seconds, the \
-                standby is reported as not ready. A failover prefers a standby that is ready. A standby \
-                above the limit is still promoted if no other member could accept writes sooner.
+                The longest time that a standby may need to replay the WAL that it has already received. If \
+                the estimated time stays above this limit for 30 seconds, the standby is reported as not \
+                ready. A failover prefers a standby that is ready, but promotes the slow standby if that is \
+                the fastest way to accept writes again.
                 """),
         Setting(
             "drain_timeout", \.drainTimeout, .duration(.zero...(.seconds(300))), in: .failover,
@@ -90,10 +86,10 @@ extension Setting {
             "stop_timeout", \.stopTimeout, .duration(.seconds(1)...(.seconds(3600))), in: .failover,
             change: .reload,
             help: """
-                How long a planned shutdown of Postgres may take before Postgres is killed. In three cases, \
-                the agent waits longer as long as the shutdown checkpoint makes progress. The cases are: \
-                before pg_rewind, during an upgrade, and when a primary stops without another member taking \
-                over.
+                How long a planned shutdown of Postgres may take before Postgres is killed. The limit is \
+                extended before pg_rewind, during an upgrade, and when a primary stops without another \
+                member taking over. In these cases, Postgres is not killed while its shutdown checkpoint \
+                makes progress.
                 """),
         Setting(
             "cold_start_wait", \.coldStartWait, .duration(.zero...(.seconds(3600))), in: .failover,
@@ -117,13 +113,12 @@ extension Setting {
             example: "ams",
             help: """
                 Additional regions whose members act as synchronous standbys, together with the members of \
-                the primary region. A failover must find every acknowledged commit before it promotes a \
-                standby. To do so, it must reach at least half of the members, counted over the primary \
-                region and these regions together. An unreachable region can therefore block failover, until \
-                the region is back or you remove it from this setting. All standbys in these regions stream \
-                directly from the primary, regardless of the setting cascade. This setting has no effect \
-                when synchronous_mode is 'off'. The cluster uses the value on the current primary, so set \
-                the same value on all members.
+                the primary region. An unreachable region can block failover, until the region is back or \
+                you remove it from this setting. The reason is that a failover must reach at least half of \
+                all these members to find every acknowledged commit. Standbys in these regions always stream \
+                directly from the primary, even with cascade = 'region'. This setting has no effect when \
+                synchronous_mode is 'off'. The cluster uses the value on the current primary, so set the \
+                same value on all members.
                 """),
         Setting(
             "dead_member_removal", \.deadMemberRemoval,
@@ -133,9 +128,9 @@ extension Setting {
                 How long a member may be unreachable before it is removed automatically, together with its \
                 replication slots, as if by 'matriarch member remove'. The time starts again from zero \
                 whenever a new primary is elected. A member without a vote is always removed after this \
-                time. A voter is removed only if the cluster can survive another failure afterwards. That \
-                requires three reachable voters, of which two can become the primary. The cluster uses the \
-                value on the current primary, so set the same value on all members.
+                time. A voter is removed only if three reachable voters remain after the removal, and at \
+                least two of them are eligible for promotion. The cluster can then survive another failure. \
+                The cluster uses the value on the current primary, so set the same value on all members.
                 """),
         Setting(
             "hang_timeout", \.hangTimeout, .duration(.seconds(5)...(.seconds(3600))), in: .failover,
@@ -149,12 +144,12 @@ extension Setting {
         Setting(
             "hang_failover", \.hangFailover, .choice, in: .failover, change: .reload,
             help: """
-                Whether to fail over when the primary's Postgres or disk hangs and synchronous_mode is \
-                'off'. With 'on', the hung primary is stopped (fenced) and a standby is promoted. The newest \
-                commits may then be lost, up to maximum_lag_on_failover. With 'off', Matriarch only raises \
-                an alarm. When synchronous_mode is 'quorum' or 'quorum_strict', no commits can be lost, so a \
-                hung primary is always replaced. The cluster uses the value on the current primary, so set \
-                the same value on all members.
+                Whether to fail over when the primary's Postgres or disk hangs. With 'on', the hung primary \
+                is stopped (fenced) and a standby is promoted. The newest commits may then be lost, up to \
+                maximum_lag_on_failover. With 'off', Matriarch only raises an alarm. This setting applies \
+                only to asynchronous replication. When synchronous_mode is 'quorum' or 'quorum_strict', no \
+                commits can be lost, so a hung primary is always replaced. The cluster uses the value on the \
+                current primary, so set the same value on all members.
                 """),
         Setting(
             "cascade", \.cascade, .choice, in: .failover, change: .reload,

@@ -83,7 +83,8 @@ extension Setting {
             help: """
                 Whether Postgres connections use TLS. With 'on', clients can connect with TLS, and \
                 replication uses TLS with both sides verifying each other's certificate. The agents issue \
-                and renew the certificates. If you set replication_certificates, tls defaults to 'off'.
+                and renew the certificates. replication_certificates is an alternative to this setting, so \
+                if you set that one, tls defaults to 'off'.
                 """),
         Setting(
             "tls_names", \.tlsNames, .list(of: .host, atMost: 64), in: .cluster, change: .shared,
@@ -114,11 +115,12 @@ extension Setting {
             "proxy_tls", \.proxyTLS, .choice, in: .cluster, change: .shared, since: "0.6",
             help: """
                 What the proxy does with the TLS connections of clients. With 'terminate', the proxy \
-                decrypts each connection and opens its own TLS connection to Postgres. It can then tell a \
-                cancel request from a login, so a cancel affects only the session that it is for. With \
-                'passthrough', the proxy relays the encrypted bytes, unless proxy_sessions is 'keep'. That \
-                takes less CPU time, but one client's cancel request can delay other sessions. A change \
-                applies to new connections. A cluster that was created before release 0.6 has 'passthrough'.
+                decrypts each connection and opens its own TLS connection to Postgres. With 'passthrough', \
+                the proxy relays the encrypted bytes, which takes less CPU time. But the proxy cannot see \
+                which session an encrypted cancel request is for. To protect commits, it therefore delays \
+                replies in all sessions during such a cancel. If proxy_sessions is 'keep', the proxy \
+                decrypts even with 'passthrough'. A change applies to new connections. A cluster that was \
+                created before release 0.6 has 'passthrough'.
                 """),
         Setting(
             "proxy_sessions", \.proxySessions, .choice, in: .cluster, change: .shared, since: "0.4",
@@ -132,15 +134,14 @@ extension Setting {
         Setting(
             "replication_certificates", \.replicationCertificates, .choice, in: .cluster, change: .restart,
             help: """
-                Whether replication connections are authenticated with the members' certificates. This \
-                setting affects Postgres only if tls = 'off'. With 'require', WAL streaming and base backups \
-                must use TLS, and the connecting node must present a member's certificate. Postgres then \
-                also presents this node's certificate to applications, instead of ssl_cert_file. If \
-                tls_ca_file is not set, the certificates are derived from the cluster secret. With 'offer', \
-                the node presents its certificate but does not require one from other nodes, so replication \
-                is still authenticated by password. A node with 'offer' can therefore replicate with nodes \
-                that have 'off' or 'require'. To change the setting in a running cluster, first set 'offer' \
-                on every node, one at a time. Then set the final value.
+                An alternative to tls = 'on' that authenticates replication connections with the members' \
+                certificates. It has no effect on Postgres while tls is 'on'. With 'require', WAL streaming \
+                and base backups need TLS and a member's certificate. Applications then also see this node's \
+                certificate, instead of the one in ssl_cert_file. With 'offer', the node presents its \
+                certificate but still accepts replication by password, so it works with both 'off' and \
+                'require' nodes. The certificates are derived from the cluster secret, unless tls_ca_file is \
+                set. To change the setting in a running cluster, first set 'offer' on every node, one at a \
+                time. Then set the final value.
                 """),
     ]
 
@@ -153,9 +154,9 @@ extension Setting {
                 setting is a standby cluster. Its leader replicates from that primary until you run \
                 `matriarch cluster promote`. The leader uses the value in its own file, so set the same \
                 value on all members. After the promotion, the setting is no longer needed, and it is safer \
-                to remove it. Do not add the setting to an existing ordinary cluster. That does not make it \
-                a standby cluster. It only prevents any primary from starting, even in a failover, while a \
-                reachable data member has the setting.
+                to remove it. Never add the setting to an existing ordinary cluster, because that can cause \
+                an outage. While any reachable data member has the setting, no primary can start, even in a \
+                failover. To make an existing cluster a standby cluster, use `matriarch cluster demote`.
                 """),
         Setting(
             "standby_source_password_file", \.standbySourcePasswordFile, SettingKind<String>.path.orUnset,
@@ -224,12 +225,12 @@ extension Setting {
         Setting(
             "clone_from", \.cloneFrom, .choice, in: .node, change: .reload,
             help: """
-                Where this node gets its data when it is cloned. With 'repository', it restores the newest \
-                backup from the backup repository, and copies from another member if the restore fails. With \
-                'auto', the node uses the backup only if the data is 1 GB or larger and no backup is \
-                overdue. Otherwise it copies from a member. With 'repository' or 'auto', a standby also \
-                fetches WAL from the backup repository if the primary has already removed that WAL. With \
-                'member', the node always copies from another member and does not use the repository.
+                Where this node gets its data when it is cloned. With 'member', it copies from another \
+                member and never uses the backup repository. With 'repository', it restores the newest \
+                backup. With 'auto', it restores the newest backup if the data is 1 GB or larger and backups \
+                are on schedule; otherwise it copies from a member. With both 'repository' and 'auto', the \
+                node copies from a member if the restore fails. Both also let a standby fetch WAL from the \
+                repository when the primary has already removed that WAL.
                 """),
         Setting(
             "data_directory", \.dataDirectory, .path, in: .node, change: .nodeRestart,
@@ -409,11 +410,11 @@ extension Setting {
             change: .creation, default: "a password is generated at bootstrap",
             example: "/etc/matriarch/operator.password",
             help: """
-                A file (mode 0600) that contains the password of operator_role. The password is set when the \
-                cluster is created. Members that join later get the password from the cluster, and report a \
-                mismatch if their file contains a different one. To change the password, use 'matriarch \
-                password rotate', which does not update this file. Instead of using a file, you can put the \
-                password in the environment variable OPERATOR_PASSWORD.
+                A file (mode 0600) that contains the password of operator_role. The cluster takes the \
+                password from this file only when the cluster is created. Members that join later get the \
+                password from the cluster, and warn if their file differs. To change the password, use \
+                'matriarch password rotate'. You need not update this file afterwards. Instead of using a \
+                file, you can put the password in the environment variable OPERATOR_PASSWORD.
                 """),
         Setting(
             "replication_password_file", \.replicationPasswordFile, SettingKind<String>.path.orUnset,
@@ -451,8 +452,8 @@ extension Setting {
                 How long hook_command may run before it is killed. Before a standby is promoted, the agent \
                 calls the hook with the argument 'before-promote' and waits for that call to finish. A slow \
                 hook can therefore delay a failover or switchover by up to this time. The promotion \
-                continues even if the hook fails or is killed. It does not wait for any later call of the \
-                hook.
+                continues even if the hook fails or is killed. Calls of the hook with other arguments do not \
+                delay the promotion.
                 """),
     ]
 }

@@ -37,8 +37,9 @@ enum Endpoints {
         check("/liveness", "200 while the agent is responsive, even if Postgres is down") { $0.isAlive },
         check(
             "/readiness",
-            "200 on the writable primary, and on a streaming standby whose lag is at most ?lag=SIZE. "
-                + "With ?mode=write, the lag is measured by received WAL, not by replayed WAL"
+            "200 on the writable primary, and on a streaming standby that is within the lag limit. Set the "
+                + "limit with ?lag=SIZE. To measure the lag of received WAL instead of replayed WAL, add "
+                + "?mode=write"
         ) { $0.isReady },
     ]
 

@@ -27,7 +27,7 @@ extension Metric {
         ) { scrape in scrape.seconds(until: scrape.report.leaseUntil) },
         Metric(
             "matriarch_lease_renewal_gap_seconds", .histogram,
-            "Seconds between renewals of this node's lease as primary. If the gap reaches "
+            "Measured time between lease renewals while this node is the primary. If a gap reaches "
                 + "lease_duration, the primary stops accepting writes.",
             labels: []
         ) { $0.report.renewalGaps?.samples() ?? [] },

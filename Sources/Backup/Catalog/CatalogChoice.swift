@@ -31,8 +31,8 @@ extension BackupCatalog {
     public func spans(besides chosen: BackupCatalog?) -> String {
         versions.filter { $0.systemIdentifier != chosen?.systemIdentifier }.flatMap { one in
             one.spans.suffix(1).map {
-                "; with --major \(one.version), any time from \(BackupText.time($0.from.time)) to "
-                    + "\(BackupText.time($0.to.time)) UTC can be restored"
+                "; the backups of PostgreSQL \(one.version) cover \(BackupText.time($0.from.time)) to "
+                    + "\(BackupText.time($0.to.time)) UTC (use `matriarch restore --major \(one.version)`)"
             }
         }.joined()
     }

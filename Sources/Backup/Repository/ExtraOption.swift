@@ -15,7 +15,7 @@ public enum ExtraOption {
             ["repo1-host", "repo1-local", "tls-server", "backup-standby"],
             "each member must access the repository directly, without a repository host"
         ),
-        (["archive-"], "the agents control how WAL is archived, and no WAL may be dropped"),
+        (["archive-"], "the agents set all archive options themselves, to prevent gaps in the WAL archive"),
         (["exclude", "db-include", "db-exclude", "online", "dry-run"], "a backup must be complete"),
         (
             [

@@ -38,7 +38,9 @@ public struct GapFilling: Sendable {
             try Files.removeTree(directory)
         } catch {
             Log.warning(
-                "missing WAL can't be copied between the two backup repositories", [("error", "\(error)")])
+                "one backup repository still has a gap in its WAL, because copying the missing files from "
+                    + "the other repository failed. To see what can be restored, run `matriarch backup list`",
+                [("error", "\(error)")])
         }
         if count > 0 {
             Log.notice(

@@ -33,7 +33,7 @@ struct RepositoryDirectory {
         }
         if let directory = ["/usr", "/etc", "/boot"].first(where: isBelow), access(path, W_OK) != 0 {
             throw BackupError(
-                "Matriarch's systemd units may not write in \(directory) (ProtectSystem): \(advice)")
+                "\(directory) is read-only for Matriarch's services (systemd's ProtectSystem): \(advice)")
         }
     }
 

@@ -164,7 +164,7 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
 
     private func foreign(_ detail: String) -> BackupError {
         BackupError(
-            "the repository holds the backups of another cluster \(detail): give each cluster a "
+            "the repository holds the backups of another cluster \(detail). Give each cluster a "
                 + "directory or prefix of its own"
         )
     }

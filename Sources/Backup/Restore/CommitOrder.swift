@@ -43,9 +43,9 @@ struct CommitOrder {
     var warning: String? {
         guard let further, let stop else { return nil }
         return
-            "the restore stopped early, at a transaction dated \(stop), because a primary's "
-            + "clock was wrong. Some transactions that follow it in the WAL are dated before the "
-            + "target, \(target), but were not restored. To include them, "
+            "some transactions from before the target, \(target), were not restored. The restore stopped "
+            + "early, at a transaction dated \(stop), because the clock of the server that wrote the WAL "
+            + "was wrong. To include the missing transactions, "
             + "restore again with --to-lsn \(beyond?.position ?? further)"
     }
 }

@@ -159,6 +159,8 @@ private struct Chooser {
     private func refusal(_ what: String, nearest: String) -> BackupError {
         let reasons = [catalog.gaps.last?.description, mark?.failure].compactMap { $0 }.map { "; " + $0 }
         return BackupError(
-            "\(what) can't be restored: the nearest possible target is \(nearest)\(reasons.joined())")
+            "a restore to \(what) is not possible: the nearest possible target is \(nearest)"
+                + reasons.joined()
+        )
     }
 }

@@ -88,7 +88,8 @@ struct RestoreReplay {
                 // Postgres stops at a time only when it meets a later commit.
                 plan.goal = .endOfArchive(end)
                 outcome.notes.append(
-                    "the archive has no transaction after \(time), so all archived WAL is replayed")
+                    "the restore includes every archived transaction, because none is later than the "
+                        + "target, \(time)")
             } else {
                 try RestoreTablespaces.unlock(in: instance.dataDirectory)
                 try judge(log, exit, control)
@@ -158,7 +159,7 @@ struct RestoreReplay {
         if isReached, exit == nil { return }
         var parts = ["the restore of backup \(plan.backup) failed: WAL replay did not reach \(plan.goal)"]
         if isReached { parts = ["Postgres failed after it had replayed the WAL for backup \(plan.backup)"] }
-        if let read { parts.append("WAL was read from the archive up to \(read)") }
+        if let read { parts.append("reading from the archive stopped at \(read)") }
         if let last = log.lastCommit { parts.append("the last replayed transaction is from \(last)") }
         parts += log.errors.isEmpty ? exit.map { ["Postgres ended with \($0)"] } ?? [] : log.errors
         throw BackupError(SecretSettings.hidden(in: parts.joined(separator: "; ")[...]))

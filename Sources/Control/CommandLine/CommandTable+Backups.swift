@@ -34,12 +34,16 @@ extension CommandTable {
             details: """
                 pgBackRest must be installed on every data member. Each data member first tests the
                 repository, and nothing is changed if a test fails. The command returns once WAL has arrived
-                in the repository. If you run it again, it changes only the settings that you give. Without
-                flags, it shows the current settings.
+                in the repository.
+
+                If you run the command again, it changes only the settings that you give. Without flags, it
+                shows the current settings.
 
                 With --repository s3://… and no --s3-key-file, the S3 keys are taken from the environment
-                variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. S3 keys and pgBackRest options apply to
-                the repositories that you give in the same command, or else to the cluster's first repository.
+                variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+
+                S3 keys and pgBackRest options apply to the repositories that you name in the same command. If
+                you name none, they apply to the first repository.
 
                 Keep a copy of the encryption passphrase outside the cluster: nothing can be restored without
                 it.
@@ -68,7 +72,7 @@ extension CommandTable {
                 CommandFlag(.dryRun, help: "test the repository and show what would be done"),
                 CommandFlag(
                     .yes,
-                    help: "proceed even if your archive_command is replaced or members are unreachable"),
+                    help: "proceed even if members are unreachable, and overwrite your archive_command"),
             ],
             place: .agent),
         CommandEntry(
@@ -132,7 +136,7 @@ extension CommandTable {
                 CommandFlag(.latest, help: "restore up to the end of the archived WAL"),
                 CommandFlag(
                     .major, "N",
-                    help: "the PostgreSQL major version to restore, if the target exists in two versions"),
+                    help: "after a major upgrade, the PostgreSQL version whose backups to restore"),
                 CommandFlag(
                     .binDirectory, "DIR",
                     help: "the directory with the Postgres programs of the version to restore"),
@@ -140,7 +144,7 @@ extension CommandTable {
                 CommandFlag(.port, "N", help: "the copy's port on 127.0.0.1"),
                 CommandFlag(
                     .newCluster, help: "restore as the first member of a new cluster, instead of as a copy"),
-                from("the first repository, or the second if that is healthier"),
+                from("the first; the second if the first has errors or no usable backup"),
                 CommandFlag(.dryRun, help: "only show what would be restored"),
                 neverAsked,
             ] + repositoryFlags,

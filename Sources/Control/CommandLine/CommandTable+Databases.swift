@@ -117,12 +117,13 @@ extension CommandTable {
         CommandEntry(
             id: .attach, summary: "Create a user and a database for an application.",
             details: """
-                The user and the database are both named after APP, in lower case and with each - replaced by
-                _. Other roles cannot connect to the database. If APP was detached earlier, it gets its
-                database and objects back.
+                The user and the database are both named after APP, in lower case and with underscores instead
+                of hyphens (My-App becomes my_app). Other roles cannot connect to the database. If APP was
+                detached earlier, it gets its database and objects back.
 
-                The command prints a DATABASE_URL that contains a new password and lists all members. With
-                --format single, or if no agent runs on this node, the URL lists only this node.
+                The command prints a DATABASE_URL with a new password. The URL normally lists all members as
+                hosts. It lists only this node if you use --format single, or if this node's agent is not
+                running.
                 """,
             operand: app, flags: [superuser, urlFormat, urlHost]),
         CommandEntry(

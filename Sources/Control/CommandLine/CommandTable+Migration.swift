@@ -6,11 +6,13 @@ extension CommandTable {
                 A standby cluster replicates from a primary at another site, called its source. This command
                 stops that replication and promotes one member to primary.
 
-                First demote the source or shut it down cleanly. Then run this command. It is refused unless
-                three conditions are met. (1) This cluster has received the source's WAL up to its shutdown
-                checkpoint. (2) This cluster's leader has monitored the source since that shutdown. (3) No
-                host of the source accepts writes. The command prints the time of the shutdown. With --force,
-                it shows what will be lost and asks for confirmation.
+                Before you run this command, demote the source or shut it down cleanly. The command checks
+                that this cluster has all of the source's WAL, and that the source has stayed down or
+                read-only. It prints the time of the source's shutdown.
+
+                The command is refused if a check fails. It is also refused if this cluster's leader has
+                changed, restarted its agent or lost sight of the source since the shutdown. With --force, it
+                shows what will be lost and asks for confirmation.
 
                 You can also use this command to undo `matriarch cluster demote`, if the other site has not
                 been promoted.
@@ -18,7 +20,7 @@ extension CommandTable {
             flags: [
                 dryRun,
                 CommandFlag(
-                    .force, help: "promote even if the other site's primary still runs or commits may be lost"
+                    .force, help: "promote even if commits may be lost, or if the source is still running"
                 ),
                 unasked,
             ], place: .leader),
@@ -71,7 +73,7 @@ extension CommandTable {
                 """,
             operand: CommandOperand(.directory),
             flags: [
-                CommandFlag(.check, help: "only list what would change; Postgres may be running"),
+                CommandFlag(.check, help: "only list what would change; you need not stop Postgres for this"),
                 CommandFlag(.dryRun, help: "the same as --check"),
                 CommandFlag(.stop, help: "stop Postgres first, once all checks have passed"),
             ], place: .program,
@@ -105,15 +107,16 @@ extension CommandTable {
         CommandEntry(
             id: .release, summary: "Convert the cluster to plain Postgres that runs without Matriarch.",
             details: """
-                Dissolves the whole cluster, and stops Postgres and matriarchd on every member. The primary
-                remains the primary, and the other members are configured as its standbys. Settings and access
-                rules are written to the usual configuration files in each data directory. The command waits
-                until this node is converted, and prints how to start Postgres. There is no automatic failover
-                afterwards. To return to Matriarch, use `matriarch adopt`.
+                Stops Postgres and matriarchd on every member, and leaves ordinary Postgres data directories
+                that you start yourself. When you start them, the current primary runs as the primary, and the
+                others as its standbys. Settings and access rules are written to the usual configuration files
+                in each data directory. The command waits until this node is converted, and prints how to
+                start Postgres. There is no automatic failover afterwards. To return to Matriarch, use
+                `matriarch adopt`.
 
-                If matriarchd is not running on this node, the command converts only this node. A standby
-                remains a standby. If this node was the most recent primary, the command refuses to convert it
-                alone while another member's agent is reachable.
+                If matriarchd is not running on this node, the command converts only this node. In that case,
+                a standby is converted to a plain standby. The most recent primary is converted only if no
+                other member's agent is reachable.
                 """,
             flags: [dryRun, unasked], place: .leader),
     ]

@@ -59,8 +59,8 @@ extension CommandTable {
         CommandEntry(
             id: .accessReset, summary: "Remove the cluster's pg_hba.conf rules.",
             details: """
-                Afterwards, every role that has a password may log in from any address. The user name maps
-                (pg_ident.conf) are removed too.
+                Removes the cluster's pg_hba.conf rules and its user name maps (pg_ident.conf). Afterwards,
+                every role that has a password may log in from any address.
                 """,
             flags: changeFlags, place: .agent),
     ]

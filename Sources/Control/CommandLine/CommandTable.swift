@@ -119,10 +119,13 @@ public enum CommandTable {
                 synchronous standbys. One line for each member follows. With NODE, shows only that member, in
                 full detail.
 
-                With --check, the cluster is healthy if every member is reachable, is in the state `started`,
-                and works in its role. Every member must also pass its readiness checks, which this command
-                runs again; `matriarch checks` lists them. --check ignores replication lag, `matriarch pause`,
-                the number of voters, the health check of the machine (vm) and unreachable proxy members.
+                With --check, the cluster is healthy if the primary accepts writes and every standby is
+                streaming. Every member must also be reachable, be in the state `started`, and pass the checks
+                that `matriarch checks` lists. This command runs those checks again.
+
+                The result of --check does not depend on replication lag, `matriarch pause` or the number of
+                voters. It also ignores the machine's own health (the check named vm) and unreachable
+                proxy-only members.
                 """,
             operand: CommandOperand(.node, required: false),
             flags: [
@@ -192,9 +195,9 @@ public enum CommandTable {
                 and asks for confirmation. If a lost node comes back later, it joins as a new member.
 
                 Never use this command during a network partition, when the other members may still be
-                running. That causes a split brain, with two primaries. The old primary may keep accepting
-                writes until it learns of the new one. Those writes are saved separately, and are missing from
-                the new primary.
+                running. That causes a split brain, in which the old primary may keep accepting writes until
+                it learns of the new one. The new primary never gets those writes. The old primary's agent
+                later saves their WAL in postgres.diverged, next to its data directory.
                 """,
             flags: [
                 CommandFlag(.region, "REGION", help: "the new primary region (default: the current one)"),
@@ -207,13 +210,14 @@ public enum CommandTable {
         CommandEntry(
             id: .regionMove, summary: "Move the primary and the voters to another region.",
             details: """
-                Makes REGION the primary region, without data loss. The command first moves the synchronous
-                standbys to REGION, then the voters, and finally the primary, with one switchover. The members
-                of the former primary region continue as standbys.
+                Makes REGION the primary region, without data loss. First, members in REGION become the
+                synchronous standbys. Then they become the voters. Finally, a switchover makes one of them the
+                primary. The members of the former primary region continue as standbys.
 
-                If a process fails during the move, the cluster finishes or aborts the move by itself. To
-                watch the move again, repeat the command. You can cancel the move with
-                `matriarch failover --abort` as long as the old primary still accepts writes.
+                If a process fails during the move, the cluster finishes or aborts the move by itself.
+                Repeating the command only shows the progress of the running move; it does not start a second
+                one. You can cancel the move with `matriarch failover --abort` as long as the old primary
+                still accepts writes.
                 """,
             operand: CommandOperand(.region), flags: [target, dryRun, noWait], place: .leader),
     ]
@@ -243,8 +247,8 @@ public enum CommandTable {
             details: """
                 A voter takes part in electing the leader, and only a voter can be the primary. New members of
                 the primary region become voters automatically, so you need this command only to undo
-                `matriarch member demote-voter`. Matriarch keeps the number of voters odd, because an even
-                number adds no safety: four voters tolerate one failure, just as three do.
+                `matriarch member demote-voter`. The number of voters must stay odd, so the command is refused
+                if it would leave an even number.
                 """,
             operand: CommandOperand(.node), flags: [noWait], place: .leader),
         CommandEntry(

@@ -33,8 +33,8 @@ extension Explanation {
             let text = "if zone \(loss.zone) is lost, \(loss.text)"
             guard loss.outcome == .writesStop else { return Finding(.note, "zones", text) }
             let remedy =
-                "spread the voting members over three zones, and place members that can become "
-                + "primary in at least two zones"
+                "spread the voters over three zones. In at least two of those zones, a voter must be able to "
+                + "become primary (a witness cannot)"
             return Finding(.warning, "zones", text, remedy: remedy)
         }
     }

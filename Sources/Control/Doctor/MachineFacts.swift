@@ -139,8 +139,8 @@ extension MachineFacts {
                     "vm.overcommit_memory is 1: the OOM killer may kill Postgres",
                     remedy:
                         "first raise vm.overcommit_ratio until CommitLimit in /proc/meminfo is "
-                        + "well above Committed_AS. Otherwise the next step makes new processes "
-                        + "fail. Then run `sysctl -w vm.overcommit_memory=2`; try it on a standby "
+                        + "well above Committed_AS. Only then run `sysctl -w vm.overcommit_memory=2`, "
+                        + "because with a low CommitLimit new processes would fail. Try this on a standby "
                         + "before the primary. Finally, save both settings in /etc/sysctl.d"))
         }
         return found

@@ -215,7 +215,8 @@ public final class ControlServer {
         case .tooLong(let length):
             let rule = "at most \(ControlFrame.requestLimit) bytes"
             finish(
-                id, .usage, reason: "the request is too large: it has \(length) bytes, and must be \(rule)")
+                id, .usage,
+                reason: "the request is too large: it has \(length) bytes, but \(rule) are allowed")
         case .frame(let frame):
             client.input = []
             guard let request = ControlFrame.request(frame) else {

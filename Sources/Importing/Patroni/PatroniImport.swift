@@ -172,7 +172,7 @@ struct PatroniImport {
             } else if key == "sync_priority" || key == "nostream" {
                 result.remark(
                     .noCounterpart, path,
-                    "In Matriarch every standby uses streaming replication, and synchronous "
+                    "Not imported. In Matriarch every standby uses streaming replication, and synchronous "
                         + "commits wait for whichever standbys answer first.")
             } else if let label = Self.label(key, value) {
                 tags.append(label)
@@ -236,8 +236,8 @@ struct PatroniImport {
                         + "one of them; with four, it waits for two."
                         + (count.integer == 1
                             ? ""
-                            : " If commits now wait for more standbys, Matriarch gives WEAKER "
-                                + "protection against data loss."))
+                            : " If your synchronous_node_count is higher than Matriarch's number, "
+                                + "protection against data loss will be WEAKER than under Patroni."))
             }
         } else {
             if names.first?.trimmed.isEmpty == false || facts.namesSynchronousStandbys == true {
@@ -276,9 +276,9 @@ struct PatroniImport {
                 !result.suggestions.contains(where: { $0.key == "proxy_socket_directory" })
             else { continue }
             let comment =
-                "From unix_socket_directories. Set this if clients connect through a Unix socket. "
-                + "The proxy then creates a socket in this directory, and routes those clients to "
-                + "the primary"
+                "Set proxy_socket_directory if clients connect through a Unix socket. The proxy then "
+                + "creates a socket there, and routes those clients to the primary. The suggested "
+                + "directory comes from your unix_socket_directories"
             result.suggest("proxy_socket_directory", first, comment)
         }
     }

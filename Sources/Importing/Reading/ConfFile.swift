@@ -38,10 +38,10 @@ struct ConfFile {
             file in
             guard !include.isTooDeep, paths.count < Self.mostFiles else {
                 let limit =
-                    "more than \(SettingInclude.mostDepth) levels deep, or name more than "
-                    + "\(Self.mostFiles) files"
+                    "\(SettingInclude.mostDepth) levels of nesting and \(Self.mostFiles) files"
                 throw ImportError(
-                    path, line: line, "includes are nested \(limit): does the file include itself?")
+                    path, line: line,
+                    "too many includes (the limits are \(limit)): does the file include itself?")
             }
             if let text = try files.textIfThere(file) { return (file, try lines(text, of: file)) }
             if include.kind == .optionalFile { return nil }

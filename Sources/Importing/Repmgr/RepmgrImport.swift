@@ -105,7 +105,7 @@ struct RepmgrImport {
                 "Failover is automatic if the cluster has at least three voting members.")
         } else {
             result.remark(
-                .attention, mode == nil ? "failover (manual by default)" : "failover",
+                .attention, mode == nil ? "failover (not set, so manual in repmgr)" : "failover",
                 "Matriarch fails over AUTOMATICALLY. The tag nofailover keeps a member from ever becoming "
                     + "primary, and matriarch pause suspends failovers.")
         }
@@ -124,10 +124,10 @@ struct RepmgrImport {
         case nil:
             result.remark(
                 .attention, nil,
-                "The import could NOT read postgresql.conf. If synchronous_standby_names is set "
-                    + "on the primary, set synchronous_mode = 'quorum_strict'. The default, 'auto', "
-                    + "gives WEAKER protection against data loss. If synchronous_standby_names is not "
-                    + "set, synchronous_mode = 'off' keeps replication asynchronous.")
+                "The import could NOT read postgresql.conf. Check synchronous_standby_names on the "
+                    + "primary. If it is empty, set synchronous_mode = 'off' to stay asynchronous. If it "
+                    + "is not empty, set synchronous_mode = 'quorum_strict', or your protection against "
+                    + "data loss will be WEAKER than it is today.")
         }
     }
 }
