@@ -23,9 +23,9 @@ package struct MemoryFit {
                 try override("shared_buffers", "\(machine.memoryMegabytes / 4)MB")
             }
             notes.append(
-                "shared_buffers = \(asked)MB does not fit into this machine's "
-                    + "\(machine.memoryMegabytes) MB of memory, so the original server's values of "
-                    + "\(Self.sized.joined(separator: ", ")) are not used")
+                "the values of \(Self.sized.joined(separator: ", ")) that came with the copied "
+                    + "data are replaced by values for this machine. The copied shared_buffers = "
+                    + "\(asked)MB does not fit into its \(machine.memoryMegabytes) MB of memory")
         }
         if try value(of: "huge_pages") == "on", let pages = DryStart.hugeMegabytes,
             try pages <= bufferMegabytes()

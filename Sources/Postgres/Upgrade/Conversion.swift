@@ -91,7 +91,8 @@ struct Conversion {
             if try files.record(of: plan)?.stage.step == .converted { return }
             throw PostgresError.refused(
                 doing,
-                "\(files.place.directory) does not contain the prepared upgrade that this step needs")
+                "the upgrade can't continue, because the files that Matriarch prepared for "
+                    + "pg_upgrade are not in \(files.place.directory). Check `matriarch status`")
         }
         try context.requireStopped(doing)
         // A clean stop ends the last segment and runs the archiver once more.

@@ -52,8 +52,9 @@ struct MissingFeatures {
                 .alarm, "libraries",
                 "\(name) can't load a library needed by functions in \(databases.joined(separator: ", ")): "
                     + error,
-                remedy: "install the same version of the extension for \(name) on this member, or first "
-                    + "update the extension to a version that \(name) has")
+                remedy: "on this member, install the \(name) package of the extension, in the extension "
+                    + "version that you use now. If there is no such package, first update the "
+                    + "extension to a release that supports \(name)")
         }
     }
 

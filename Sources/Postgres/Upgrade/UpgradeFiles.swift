@@ -36,9 +36,9 @@ struct UpgradeFiles {
         else {
             throw PostgresError.refused(
                 "reading \(recordFile)",
-                "the file is damaged. Do not delete its directory, which may hold the only copy of "
-                    + "the upgraded data. If another "
-                    + "member is the primary, move the directory aside, then run `matriarch reinit`")
+                "the file is damaged. Do not delete \(place.directory), which may hold the only "
+                    + "copy of the upgraded data. If no other member is the primary, leave that "
+                    + "directory in place. Otherwise rename it, then run `matriarch reinit`")
         }
         var stage = UpgradeStage(id: lines[0], major: major, step: step, system: UInt64(lines[3]))
         if step == .converted, Files.exists(warningsFile) {
@@ -82,7 +82,8 @@ struct UpgradeFiles {
         let previous = PreviousData(instance: instance)
         if DamageRecord.of(instance).isCloneUnchecked {
             try previous.keep(
-                because: "a major upgrade began before the newly cloned data was checked for damaged pages")
+                because: "it is kept as a precaution. The clone that replaced it had not been fully "
+                    + "checked for damaged pages when a major upgrade began")
         }
         try previous.remove(version: DataDirectory.version(instance))
         // The leftovers of an upgrade are removed by their version, so another server's must not be there.

@@ -91,8 +91,9 @@ struct VersionChange {
     private static let searchPaths = VersionChange(
         scope: .database, applies: since(17), subject: "functions",
         text:
-            "from PostgreSQL 17 on, ANALYZE, REINDEX and REFRESH fail if an index or materialized view "
-            + "calls a function that uses unqualified names. Check these functions",
+            "from PostgreSQL 17 on, ANALYZE, REINDEX and REFRESH can fail on an index or "
+            + "materialized view that calls a function. This happens if the function names a "
+            + "table or another object without its schema. Check these functions",
         remedy:
             "schema-qualify the names that these functions use, or set the function's search path "
             + "with ALTER FUNCTION … SET "

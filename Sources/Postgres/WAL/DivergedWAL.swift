@@ -111,8 +111,9 @@ struct DivergedWAL {
     ) -> String {
         let cut = kept.count < count ? "; the rest exceeded the size limit" : ""
         return """
-            WAL of \(member) that is not in the history of cluster \(cluster): transactions that were lost
-            in a failover, or that were never acknowledged to a client.
+            WAL of \(member) that is not in the history of cluster \(cluster).
+            The cluster does not have the transactions in this WAL. The WAL does not show whether a client
+            was told that they committed, so check whether you need them.
 
             member    \(member)
             timeline  \(divergence.end.timeline)

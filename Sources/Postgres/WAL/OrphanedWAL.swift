@@ -30,8 +30,9 @@ struct OrphanedWAL {
         try Files.renameDurably(partial, to: kept)
         let owner =
             users.isEmpty
-            ? "a former data directory. Before you start Postgres on that data directory, make its "
-                + "pg_wal a link to \(kept). If you no longer need that data, delete both directories"
+            ? "a data directory that this node used earlier. If you no longer need that old data, "
+                + "delete the old data directory and \(kept). Otherwise, before you start Postgres "
+                + "on the old data, make its pg_wal a link to \(kept)"
             : "\(users.joined(separator: ", ")), whose pg_wal now links to this new location"
         return "\(kept) now holds the WAL of \(owner)"
     }

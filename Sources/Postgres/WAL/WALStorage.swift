@@ -55,7 +55,9 @@ struct WALStorage {
         }
         guard isMoveDue, !isAdopted(path) else { return }
         if Files.isMountPoint(link) {
-            throw refusal("is set, but a disk is mounted at \(link)", "remove the setting")
+            throw refusal(
+                "can't be used, because \(link) is a mount point and can't be replaced by a "
+                    + "link", "remove the setting wal_directory to keep the WAL on the mounted disk")
         }
         // WAL that this node once had is replaced, unless it may be all that the data has.
         let isOurs = (try? Files.readText("\(path)/\(Self.ownerName)")) == instance.dataDirectory + "\n"

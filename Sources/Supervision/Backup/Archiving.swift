@@ -121,7 +121,8 @@ extension Node {
     mutating func recordLostHold() {
         record(
             .archiveHoldLost, .alarm,
-            "\(me) exceeded max_slot_wal_keep_size, and removed WAL that the primary has not archived "
-                + "yet. The archive will have a gap if the primary is lost now")
+            "the archive will have a gap if the primary is lost now. The standby \(me) exceeded "
+                + "max_slot_wal_keep_size, and removed its spare copy of WAL that the primary has "
+                + "not archived yet. Check WAL archiving on the primary")
     }
 }

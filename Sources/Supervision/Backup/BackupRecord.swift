@@ -60,8 +60,8 @@ public struct BackupRecord: Hashable, Codable, Sendable {
     public static func text(ofForeign timelines: [Timeline]) -> String {
         "a copy of the cluster (such as a restored backup) has archived timeline "
             + "\(timelines.map(String.init).joined(separator: ", ")) into the repository. This "
-            + "cluster's promotions and restores will not use the copy's timelines. Start copies of "
-            + "the cluster with archive_mode = off"
+            + "cluster's restores and promotions ignore the copy's timelines. Whenever you make such "
+            + "a copy, set archive_mode = off on it before you start it"
     }
 }
 

@@ -29,7 +29,9 @@ extension Node {
             return
         case .fetchSlots(let plan):
             let what = "the logical slots \(plan.slots.joined(separator: ", ")) of \(plan.source.member)"
-            record(.fetchSlots, .notice, "\(me) is copying \(what), to load them when Postgres restarts")
+            record(
+                .fetchSlots, .notice,
+                "\(me) is copying \(what). The copies become usable when Postgres on \(me) restarts")
         case .promote(let plan):
             record(.promote, .notice, "promoting \(me) on timeline \(plan.timeline)")
         case .follow(let upstream): record(.follow, .info, "\(me) follows \(upstream.member)")

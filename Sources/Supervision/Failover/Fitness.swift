@@ -53,8 +53,9 @@ extension Node {
             let isPort = record.address == settings.member.address
             let places = [record, settings.member].map { isPort ? "port \($0.peerPort)" : $0.address }
             let text =
-                "the cluster knows it at its old address (\(places[0])), and has not yet "
-                + "accepted its new address (\(places[1]))"
+                "the cluster knows it at its old address (\(places[0])). The change to its new "
+                + "address (\(places[1])) is normally accepted automatically, but is still "
+                + "pending"
             return Reason(.temporary, text)
         }
         if rollback.isRolledBack { return "it was restored to an older state" }

@@ -165,8 +165,8 @@ extension Node {
                 lastPrimaryBeaconAge.map { "in the last \(($0).milliseconds / 1000) s" }
                 ?? "since the last contact"
             lines.append(
-                "anything that \(last) wrote \(age) is unknown to \(me), and is lost unless another "
-                    + "member has it"
+                "the writes made on \(last) \(age) are lost, unless another member has received "
+                    + "them. This member (\(me)) has no information about those writes"
             )
         }
         return lines

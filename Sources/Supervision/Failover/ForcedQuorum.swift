@@ -4,8 +4,8 @@ extension Rule {
     static let leftInVain = Rule(
         name: "left-in-vain",
         why:
-            "`matriarch quorum force` produced no leader and the old cluster is still running, so "
-            + "this member joins it again.",
+            "This member rejoins the old cluster, which is still running, because `matriarch "
+            + "quorum force` produced no leader.",
         applies: { $0.raft.leaderLeftInVain != nil }, action: { _ in .startOver })
 
     static let awaitLeftBehind = Rule(
@@ -222,10 +222,10 @@ extension Node {
         }
         if !gone.isEmpty {
             lines += [
-                "\(names(gone)) may still be running, cut off from this node. A primary among those "
-                    + "members accepts writes until its lease expires. It can renew the lease as long "
-                    + "as it reaches a majority of "
-                    + "\(names(document.voters.all))",
+                "you risk two primaries, because \(names(gone)) may still be running, cut off from "
+                    + "this node. A primary among them keeps accepting writes as long as it reaches "
+                    + "a majority of \(names(document.voters.all)), and then until its lease "
+                    + "expires. First make sure that the cut-off members are switched off",
                 "a member that comes back rejoins as a new member. Its diverged WAL (up to "
                     + "\(Divergence.keptBytes.byteSize)) is saved in <data_directory>.diverged/",
             ]

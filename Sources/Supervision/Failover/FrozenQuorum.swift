@@ -17,8 +17,9 @@ extension Node {
             let away = syncSet.members.filter { !here.contains($0) }.map { absence($0, promotion) }
             let members = syncSet.members.map(\.name).joined(separator: ", ")
             return "no member is promoted, because an acknowledged write could be lost. At least "
-                + "\(syncSet.frozenNeeded) of \(members) must answer; "
-                + "missing: \(away.joined(separator: ", ")). Bring the missing members back; \(Node.wayOut)"
+                + "\(syncSet.frozenNeeded) of \(members) must answer and have usable WAL. That is "
+                + "not true of \(away.joined(separator: ", ")). Start or reconnect any member that "
+                + "is down; \(Node.wayOut)"
         }
         return nil
     }

@@ -5,8 +5,8 @@ import Consensus
 extension Rule {
     static let burnPromotion = Rule(
         name: "burn-promotion",
-        why: "Postgres is killed because its promotion created an unexpected timeline, which no standby "
-            + "may follow.",
+        why: "This promotion is abandoned and Postgres is killed. It chose an unexpected timeline, "
+            + "which standbys must not follow.",
         applies: { node in
             guard let promoted = node.leadership?.promotion.promoted, node.isReservedHere else {
                 return false

@@ -65,8 +65,8 @@ extension Rule {
 
     static let disarmTheDead = Rule(
         name: "disarm-the-dead",
-        why: "Postgres is down and may not write again before a new election, so matriarch-guard stops "
-            + "enforcing the lease.",
+        why: "Postgres is down, and needs a new election before it can write again. Until then, "
+            + "matriarch-guard has nothing to fence.",
         applies: { $0.armedEpoch != nil && !$0.isAlive && !$0.isEntitledToEpoch },
         action: { _ in .disarm })
 

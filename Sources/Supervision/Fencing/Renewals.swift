@@ -42,7 +42,8 @@ extension Node {
                 "lease",
                 "this member's matriarch-guard is from an earlier release, and ignores lease_expiry "
                     + "= suspend",
-                remedy: "on that member, run `systemctl restart matriarchd`, which switches over first")
+                remedy: "on that member, run `systemctl restart matriarchd`. This first makes another "
+                    + "member the primary, and then restarts both the agent and matriarch-guard")
         }
         let misses = renewals.nearMisses.filter { $0.length > lease / 2 && now - $0.at < Renewals.memory }
         guard let worst = misses.max(by: { $0.length < $1.length }) else {

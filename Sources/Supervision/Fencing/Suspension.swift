@@ -7,8 +7,8 @@ extension Rule {
     static let suspendedKill = Rule(
         name: "suspended-kill",
         why:
-            "A suspended primary that can't resume is killed, because a clean shutdown would let "
-            + "waiting statements run.",
+            "A suspended primary that can't resume is killed. A clean shutdown would let it run "
+            + "statements without a lease.",
         applies: { $0.isSuspended && $0.reasonNotToWake != nil },
         action: { .kill("it is suspended, and \($0.reasonNotToWake ?? "")") })
 

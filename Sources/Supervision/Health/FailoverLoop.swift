@@ -59,9 +59,10 @@ extension Node {
         }
         let what = primaryFault.kind == PrimaryFault.Kind.hang.rawValue ? "hung" : "crashed"
         return
-            "Postgres \(what) on \(primaryFault.count) primaries in a row, so there is no further "
-            + "failover and \(me) stays primary. Find the cause in the server log. `matriarch "
-            + "switchover` still works"
+            "\(me) stays primary even if Postgres fails in the same way again. Postgres has "
+            + "\(what) on \(primaryFault.count) primaries in a row, so such failovers are off "
+            + "until it has run normally for \(Node.probation.roughly). `matriarch switchover` "
+            + "still works. Find the cause in the server log"
     }
 
     /// Called before each decision.

@@ -38,7 +38,8 @@ extension Rule {
         action: {
             .giveUp(
                 $0.cloningRecord,
-                "its disk is too full to replay WAL, and a new clone of the primary fits on that disk")
+                "its disk is too full to replay WAL. A new clone of the primary will fit once the "
+                    + "old data is deleted")
         })
 
     static let weighClone = Rule(

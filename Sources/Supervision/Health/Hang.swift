@@ -12,8 +12,8 @@ extension Rule {
 
     static let halfStopped = Rule(
         name: "half-stopped",
-        why: "A shutdown that the agent did not start may wait forever for clients to disconnect, so "
-            + "the agent completes it.",
+        why: "Someone else asked Postgres to stop, which may wait forever for clients. The agent "
+            + "disconnects them and stops Postgres.",
         applies: { node in
             node.isHalfStopped && node.hang == nil && node.jobs.foreground == nil
                 && !node.switchover.isRunning

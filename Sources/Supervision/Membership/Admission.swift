@@ -64,8 +64,9 @@ extension Node {
             document.upgrade.map({ !isKnown && theirs != $0.from && theirs != $0.to }) ?? true
         {
             return
-                "it has PostgreSQL \(theirs), but this cluster runs \(ours). Install postgresql-\(ours) "
-                + "on that node. If a newer version is also installed, set postgres_bin_directory"
+                "it has PostgreSQL \(theirs), but this cluster runs \(ours). Install "
+                + "postgresql-\(ours) on that node. If the node also has a version newer than "
+                + "\(ours), set postgres_bin_directory to the bin directory of PostgreSQL \(ours)"
         }
         if request.knowsSecurity != true, !isKnown {
             return "its matriarchd is too old: install Matriarch \(settings.agentVersion) on that node"

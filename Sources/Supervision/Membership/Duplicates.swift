@@ -188,7 +188,8 @@ extension Node {
             now - seen < Node.alarmTime
         else { return nil }
         return "this machine is a copy of \(me)'s machine, which answered at \(original.host) a moment "
-            + "ago. To keep this machine instead, first switch off the other machine permanently. Then "
+            + "ago. Normally, keep that machine and switch off this one. Only if you know that this "
+            + "machine has the data you need, first switch off \(original.host) permanently. Then "
             + "wait \(Node.alarmTime.wholeSeconds) s, and repeat the command"
     }
 

@@ -161,11 +161,10 @@ extension Node {
                         + "First demote a voter in that zone with `matriarch member demote-voter NODE`")
             }
             return .refused(
-                "the number of voters must be odd, and \(member) would make it "
-                    + "\(document.voters.current.count + 1). To give \(member) another member's vote, "
-                    + "first demote "
-                    + "\(others.joined(separator: " or ")) with `matriarch member demote-voter NODE`. "
-                    + "To get more voters, add one more member")
+                "the number of voters must be odd, but with \(member) there would be "
+                    + "\(document.voters.current.count + 1). Either add one more member to the "
+                    + "cluster, or free a vote for \(member). To free a vote, first demote "
+                    + "\(others.joined(separator: " or ")) with `matriarch member demote-voter NODE`")
         }
         self.record(.voteGiven, .notice, "\(member) is being made a voter at an operator's request")
         drive(.propose(next))
@@ -211,7 +210,7 @@ extension Node {
             return .refused("\(opening) it is not reachable")
         }
         if heard.dataState != .valid {
-            return .tryAgain("\(opening) it is not a valid standby yet (data: \(heard.dataState.rawValue))")
+            return .tryAgain("\(opening) it \(heard.dataState.condition)")
         }
         return heard.streaming ? nil : .tryAgain("\(opening) it is not streaming")
     }

@@ -6,8 +6,8 @@ import Consensus
 extension Rule {
     static let announceRelease = Rule(
         name: "announce-release",
-        why: "After the cluster is released from Matriarch, the leader keeps running until all reachable "
-            + "members have stopped.",
+        why: "The cluster is being released. The leader's agent exits only after Postgres has stopped "
+            + "on all reachable members.",
         applies: { $0.isReleased && $0.isLeader && !$0.isAlive && !$0.membersStillRunning.isEmpty },
         action: { node in
             let names = node.membersStillRunning.map(\.name).joined(separator: ", ")
@@ -45,7 +45,8 @@ extension Node {
             (next.isReleased, next.scheduled) = (true, [])
             record(
                 .clusterReleased, .warning,
-                "the cluster is released from Matriarch's control: \(me) stays the primary")
+                "the cluster is released from Matriarch's control. Postgres stops on all members. "
+                    + "When you start it again yourself, \(me) will be the primary")
             drive(.propose(next))
         }
         return CommandAnswer(verdict: .accepted, lines: lines, target: me)

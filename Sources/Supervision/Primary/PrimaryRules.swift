@@ -45,8 +45,8 @@ extension Rule {
 
     static let awaitDoors = Rule(
         name: "await-doors",
-        why: "Postgres starts only after the other proxies pause their clients, so that no client reads "
-            + "unreplicated commits.",
+        why: "Postgres restarts only after the proxies on other nodes pause clients, which could read "
+            + "commits that no standby has yet.",
         applies: { node in
             node.holdsPrimacy && node.postgres.state == .stopped && !node.switchover.isRunning
                 && !node.unwarnedProxies.isEmpty

@@ -207,7 +207,7 @@ extension Node {
         if problem.isShared, problem.member != nil, document?.member(MemberID(subject)) == nil {
             text = "\(subject) was removed"
         } else if problem.isOf(.sourceFails), !view.refusesWrites {
-            (kind, text) = (.resolved, "the cluster no longer replicates from its source cluster")
+            (kind, text) = (.resolved, "the cluster was promoted, and no longer needs its source cluster")
         } else if kind == .readyAgain, alarms.raised.contains(where: { $0.problem.isOf(.notReady) }) {
             (kind, text) = (.resolved, "\(subject) passes the check \(problem.part ?? "") again")
         }

@@ -132,8 +132,9 @@ extension StatusReport {
                 "primary_region = '\(region)' on \(members.joined(separator: ", ")) has no effect: the "
                     + "cluster's primary region is \(primaryRegion ?? "none")",
                 remedy:
-                    "matriarch region move \(region), or set primary_region = '\(primaryRegion ?? "")' on "
-                    + "those members"
+                    "to keep the current primary region, set primary_region = "
+                    + "'\(primaryRegion ?? "")' on those members. To move the primary to "
+                    + "\(region) instead, run `matriarch region move \(region)`"
             )
         }
         return found + Self.difference("PostgreSQL", members.compactMap { $0.version })

@@ -32,7 +32,8 @@ extension Node {
         add(.settingsRefused, settingsRefusal, "matriarch config show")
         add(
             .workStalled, stalledWork(),
-            "check the disks, the server that is being copied from, and the backup repository")
+            "check that no disk is full or hung (df, dmesg). If data is being copied, check that "
+                + "the sending server or the backup repository is reachable")
         add(.cutOff, missedStream, "`matriarch checks \(me)` shows the error")
         if let refusal = joining.refusal {
             add(

@@ -80,7 +80,8 @@ public enum ProblemKind: String, CaseIterable, Sendable {
     /// The event that tells of the end.
     func ending(on subject: String) -> (kind: EventKind, text: String) {
         switch self {
-        case .splitBrain: (.resolved, "\(subject) no longer sees a primary at the other site")
+        case .splitBrain:
+            (.resolved, "the split-brain alarm has ended: \(subject) no longer sees two writable sites")
         case .duplicateMachine: (.resolved, "\(subject) no longer sees a duplicate of a member's machine")
         case .noQuorum: (.resolved, "\(subject) reaches a majority of the voters again")
         case .noWrites: (.resolved, "clients can write again")

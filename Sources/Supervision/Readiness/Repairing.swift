@@ -104,8 +104,9 @@ extension Node {
         else {
             guard fault.misreadsData, !isNamed else { return nil }
             return .refused(
-                "\(target) is not ready: \(fault.reason). After a switchover to \(target), indexes must "
-                    + "be rebuilt. To switch over anyway, run `matriarch switchover --to \(target)`")
+                "the switchover's target \(target) is not ready: \(fault.reason). If \(target) "
+                    + "becomes the primary, queries may miss rows, so the affected indexes must be "
+                    + "rebuilt. To switch over anyway, run `matriarch switchover --to \(target)`")
         }
         let reason = "\(target) is not ready: \(fault.reason); \(fault.remedy)"
         // The faults of a Postgres that has just been restarted are those of the one before.

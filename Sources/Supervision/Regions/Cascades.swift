@@ -11,8 +11,8 @@ struct Cascade: Hashable, Codable, Sendable {
 extension Rule {
     static let changeCascades = primaryChange(
         "change-cascades",
-        why: "A standby tagged replicatefrom streams from that member as long as that member streams "
-            + "from the primary.",
+        why: "A standby streams from the member named in its replicatefrom tag, as long as that member "
+            + "streams from the primary.",
         { $0.nextCascades }
     ) { document, change in
         document.cascades = change.cascades

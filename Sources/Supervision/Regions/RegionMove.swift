@@ -55,8 +55,9 @@ extension Node {
         else { return [] }
         let names = voters.map(\.name).joined(separator: ", ")
         let line =
-            "the voters will be \(names) in \(region). While \(me) still accepts writes, "
-            + "`matriarch failover --abort` undoes the move"
+            "the voters will be \(names), all in region \(region). You can cancel the move until "
+            + "the current primary \(me) stops accepting writes. The command for that is "
+            + "`matriarch failover --abort`, which also cancels region moves"
         var lines = [AnswerLine.plain(line)]
         if voters.count < 3 {
             let risk =

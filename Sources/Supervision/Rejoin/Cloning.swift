@@ -27,8 +27,8 @@ extension Rule {
 
     static let adoptData = Rule(
         name: "adopt-data",
-        why: "A data directory found without the agent's state file can't be promoted until it has caught "
-            + "up with the primary.",
+        why: "This member can't become primary until it catches up. The agent has no record of whether "
+            + "the data it found is complete.",
         applies: { node in
             node.store.data.state == .none && node.postgres.state != .absent
                 && node.postgres.report?.systemIdentifier != nil

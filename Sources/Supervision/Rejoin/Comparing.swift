@@ -127,8 +127,9 @@ extension Node {
         else { return nil }
         return
             "its WAL differs from this cluster's WAL (ending at \(found.own)), although the "
-            + "timeline number is the same. `matriarch reinit \(me)` discards this cluster's data "
-            + "and clones the source cluster again"
+            + "timeline number is the same. Only if you no longer need this cluster's data, run "
+            + "`matriarch reinit \(me)`. That discards the data on all members, not only on "
+            + "\(me), and clones the source cluster again"
     }
 
     mutating func concludeComparison(_ plan: WALComparisonPlan, _ outcome: PostgresOutcome, begun: Instant) {

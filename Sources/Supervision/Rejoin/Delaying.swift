@@ -6,8 +6,8 @@ extension Rule {
     static let stopBeforeFork = Rule(
         name: "stop-before-fork",
         why:
-            "A delayed standby is restarted to move aside WAL that the new primary lacks. A rewind "
-            + "would cancel the delay.",
+            "The agent restarts this delayed standby and sets aside WAL that the new primary "
+            + "lacks. This avoids a rewind.",
         applies: { $0.isHeadingPastFork && $0.mayTry(.stop) },
         action: { .order(.stop(bound: $0.settings.stopTimeout)) })
 

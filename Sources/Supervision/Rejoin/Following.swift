@@ -45,8 +45,8 @@ extension Rule {
         action: { node in
             if node.store.data.state == .joining {
                 return .wait(
-                    "waiting for a new heartbeat from the primary: the copied data has more WAL than the "
-                        + "last heartbeat reported")
+                    "waiting for the primary to report its current WAL position, because its last "
+                        + "report is older than this member's newly cloned or rewound data")
             }
             return .wait(
                 "this member has more WAL on the current timeline than the primary last reported. "

@@ -6,8 +6,8 @@ import Consensus
 extension Rule {
     static let resumeReplay = Rule(
         name: "resume-replay",
-        why: "A standby that was started while its replay was paused must be "
-            + "restarted once replay is resumed.",
+        why: "The agent restarts this standby so that WAL replay can resume, because Postgres was "
+            + "started with replay paused.",
         applies: { node in
             node.postgres.state == .standby && node.postgres.report?.wasStartedPaused == true
                 && !node.isReplayPaused && node.armedEpoch == nil && node.mayTry(.stop)

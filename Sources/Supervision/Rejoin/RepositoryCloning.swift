@@ -24,7 +24,8 @@ public struct WALFetchPlan: Hashable, Codable, Sendable {
 extension Rule {
     static let fetchWAL = Rule(
         name: "fetch-wal",
-        why: "The primary has removed WAL that this standby needs, and the backup repository has it.",
+        why: "This standby fetches the WAL that it needs from the backup repository, because the "
+            + "primary has removed that WAL.",
         applies: { $0.postgres.report?.gate == .closed && $0.wantsArchivedWAL },
         action: { node in
             guard node.postgres.report?.hasReplayedAll == true else { return .wait(node.unsettledReason) }

@@ -127,7 +127,9 @@ public struct Checks: Hashable, Sendable {
     private func transactions(at now: Instant) -> CheckLine {
         if let fullDisk { return CheckLine("transactions", "read-only: \(fullDisk)", isPassing: false) }
         if isWritable(at: now) { return CheckLine("transactions", "read/write") }
-        let why = reason ?? "the primary's lease has expired, or no write has committed recently"
+        let why =
+            reason ?? "either the agent's regular test write has not committed in time, or the "
+            + "primary's lease has expired. Run `matriarch explain`"
         return CheckLine("transactions", "no writes: \(why)", isPassing: false)
     }
 

@@ -77,13 +77,13 @@ extension ClusterDocument {
 extension Rule {
     static let beginAliases = primaryChange(
         "begin-aliases",
-        why: "While TLS is being turned on or off, Postgres may need the clients' IP addresses to "
-            + "recognize the standbys.",
+        why: "During a change of the tls setting, the proxies pass on client addresses, so Postgres "
+            + "can tell clients from standbys.",
         { $0.needsAliasesForTLS }
     ) { document, _ in
         document.pass(under: document.security?.access)
-        return "the proxies now pass the clients' IP addresses to Postgres, because TLS is being turned on "
-            + "or off"
+        return "TLS is being turned on or off; your access rules do not change. Meanwhile the proxies "
+            + "pass the clients' IP addresses to Postgres, so that it can tell clients from standbys"
     }
 
     static let enforceAddresses = primaryChange(

@@ -14,7 +14,8 @@ public enum SecurityChange: Hashable, Codable, Sendable {
         switch self {
         case .access(nil): "the access rules were reset"
         case .access: "the access rules were replaced"
-        case .operatorPassword: "the password of the operator's role is being replaced"
+        case .operatorPassword:
+            "the password of the administrators' superuser role (postgres by default) is being replaced"
         case .replicationPassword: "the password of the replication role is being replaced"
         case .keys(_, nil): "the agents' certificate authority is being replaced"
         case .keys: "the cluster secret and the agents' certificate authority are being replaced"

@@ -3,8 +3,8 @@ import Consensus
 extension Rule {
     static let tendClients = Rule(
         name: "tend-clients",
-        why: "Before a planned stop, the primary checks its client sessions, terminates idle ones, or "
-            + "lets active ones finish.",
+        why: "Before a planned stop, the primary terminates idle client sessions and gives active "
+            + "sessions time to finish.",
         applies: { node in
             guard let step = node.dueMove?.clientStep(at: node.now) else { return false }
             return step.kind.lane == .foreground || node.jobs.checkpoint == nil

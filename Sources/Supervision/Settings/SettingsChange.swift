@@ -47,8 +47,8 @@ extension Rule {
     static let changeLease = primaryChange(
         "change-lease",
         why:
-            "lease_duration is being changed. For safety, a shorter value is applied even before "
-            + "the change is committed.",
+            "The setting lease_duration is being changed. For safety, a shorter value applies even "
+            + "before the change is committed.",
         \.nextLease
     ) { document, lease in
         (document.leaseMilliseconds, document.wantedLeaseMilliseconds) = (lease, nil)

@@ -39,7 +39,10 @@ extension Node {
         leadership?.demotion.hasWarnedOfLoss = loss != nil
         if dryRun { return CommandAnswer(verdict: .accepted, content: plan(server, look, loss, document)) }
         if isUntold, let loss {
-            return .refused("\(loss). Nothing was changed. To accept this loss, repeat the command")
+            return .refused(
+                "the cluster has not been demoted yet, because data could be lost. If you "
+                    + "demote it, note that \(loss). Repeating the same command, with no extra flag, "
+                    + "accepts this loss and demotes the cluster")
         }
         if isOpen, !server.isPrimary, let step = leadership?.demotion.nextStep(at: sourceLookBegan) {
             leadership?.demotion.want(step)
