@@ -18,7 +18,9 @@ struct RelayedSession: Sendable {
     init(_ send: @escaping Send) throws(PostgresError) {
         let answer = send(RelayStep(.open))
         guard let answer, answer.state == .ticket else {
-            let older = "the agent on this node or on the primary is not running, or is an older version"
+            let older =
+                "an agent did not answer. Check that matriarchd is running and up to date, first on "
+                + "this node and then on the primary"
             let reason = answer.flatMap { $0.text.isEmpty ? nil : $0.text } ?? older
             throw PostgresError(.refused, "connecting through the agents", reason)
         }

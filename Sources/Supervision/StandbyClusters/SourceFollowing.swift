@@ -24,8 +24,8 @@ extension Rule {
     static let recordSource = Rule(
         name: "record-source",
         why:
-            "A standby cluster records which member replicates from the source cluster, and that "
-            + "cluster's timeline history.",
+            "A standby cluster records the source's timeline history, and the name of the member "
+            + "that replicates from the source.",
         applies: { node in
             (node.followsSourceAsLeader || node.leavesFromUnknownTimeline) && node.raft.canPropose
                 && node.nextSourceRecord != nil
@@ -41,8 +41,8 @@ extension Rule {
 
     static let dropReinit = Rule(
         name: "drop-reinit",
-        why: "`matriarch reinit` is cancelled, because the source cluster has another system "
-            + "identifier than this cluster.",
+        why: "The `matriarch reinit` request is cancelled, because the source cluster has a different "
+            + "system identifier.",
         applies: { $0.followsSourceAsLeader && $0.isCloneAsked && $0.otherSystemAtSource != nil },
         action: { node in
             var record = node.store.data
@@ -214,9 +214,9 @@ extension Node {
             return nil
         }
         return
-            "its timeline \(server.position.timeline) lacks \(fork.behind(reached).byteSize) of "
-            + "this cluster's WAL. `matriarch reinit \(me)` discards that WAL and clones the "
-            + "source cluster again"
+            "this cluster has \(fork.behind(reached).byteSize) of WAL that the source's new timeline "
+            + "\(server.position.timeline) does not have. To clone the source again and lose any "
+            + "commits in that WAL, run `matriarch reinit \(me)`"
     }
 
     /// Whether the source has given up WAL that this cluster has, or has other WAL in its place.

@@ -28,7 +28,8 @@ extension Node {
             !isOnLostBranch(end)
         else {
             return .tryAgain(
-                "the last WAL position of \(me) is not known, or is not in the source cluster's history")
+                "this cluster can't be promoted yet. Its leader \(me) has not confirmed that its WAL "
+                    + "matches the source cluster's. Check \(me) in `matriarch status`, and try again")
         }
         let losses = losses(ofLeavingAt: end, look)
         if !force, !losses.isEmpty, isCatchingUp(by: look) {
@@ -74,9 +75,9 @@ extension Node {
     private static func remedyForLoss(_ look: SourceView) -> String {
         look.server?.isPrimary == true
             ? "Demote the source cluster, or shut it down cleanly"
-            : "First start the source cluster if it is stopped. Keep it running until "
-                + "`matriarch status --check` passes on this cluster. Then shut the source cluster "
-                + "down cleanly"
+            : "Only a running source cluster can send its remaining WAL, so start it if it is "
+                + "stopped. Wait until `matriarch status --check` passes on this cluster. Then shut "
+                + "the source cluster down cleanly"
     }
 
     /// A leader that did not stream during the shutdown gets the rest from a standby of the source.
@@ -131,8 +132,9 @@ extension Node {
     /// Why WAL that ends here is less than the cluster had when it left its source; nil when it is not.
     func lackOfSourceWAL(at lsn: LSN, _ document: ClusterDocument) -> String? {
         guard let end = document.source?.end, lsn < end.lsn else { return nil }
-        return "the source cluster's WAL up to position \(end) is missing: "
-            + "bring back a member that has that WAL; \(Node.wayOut)"
+        return "no available member is known to have all the WAL that this cluster received from its "
+            + "source (up to \(end)). Bring back a member of this cluster that has that WAL; "
+            + "\(Node.wayOut)"
     }
 }
 

@@ -55,8 +55,8 @@ extension Node {
                 "the source cluster runs PostgreSQL \(majors.upperBound): use --to \(majors.upperBound)")
         }
         let lines = [
-            "all members stop PostgreSQL \(majors.lowerBound). The leader clones \(server.host), "
-                + "and the others clone the leader",
+            "all members will stop PostgreSQL \(majors.lowerBound). The leader will then clone "
+                + "\(server.host), and the others will clone the leader",
             "until the clone is complete, the cluster serves no reads, and can't be promoted",
             "each member keeps its old data in <data_directory>.previous until its new clone is streaming",
         ]

@@ -6,8 +6,8 @@ import Consensus
 extension Rule {
     static let unfollowedSource = Rule(
         name: "unfollowed-source",
-        why: "A cluster that has standby_source set but does not follow that source refuses writes, "
-            + "to prevent a split brain.",
+        why: "Writes are refused to prevent a split brain, because standby_source is set but this "
+            + "cluster does not replicate from it.",
         remedy:
             "to follow the source cluster, run `matriarch cluster demote`. To accept writes on "
             + "this cluster instead, first make sure that the other site accepts no writes. Then "
@@ -104,8 +104,9 @@ extension Node {
         }
         guard let member = namesUnfollowedSource ? me : other?.member else { return nil }
         if member == me, let successor = partner.successor {
-            return "the host \(successor) in standby_source was promoted and accepts writes, so this "
-                + "cluster refuses writes, to prevent a split brain"
+            return "this former primary site refuses writes, to prevent a split brain. The other site "
+                + "(\(successor) in standby_source) was promoted and accepts writes. To follow that "
+                + "site, run `matriarch cluster demote`"
         }
         return "standby_source is set on \(member), but this is not a standby cluster. To prevent a "
             + "split brain, this cluster refuses writes"

@@ -96,8 +96,8 @@ struct Obstacle: Sendable {
             else { return nil }
             if document.isSpareInZone(member) {
                 return
-                    "\(member.id) is not a synchronous standby, because commits must reach a "
-                    + "standby outside the primary's zone"
+                    "\(member.id) is not a synchronous standby. It has the same `zone` setting as "
+                    + "the primary, and commits must reach a standby in another zone"
             }
             return "\(member.id) is not a synchronous standby yet: acknowledged writes could be lost"
         }.passing { _, member, document in !member.tags.contains("nosync") && !document.isSpareInZone(member)

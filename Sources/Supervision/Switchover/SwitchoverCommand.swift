@@ -90,8 +90,8 @@ extension Node {
             + ([reindexing].compactMap { $0 } + changes).map(AnswerLine.warning)
             + copies.map {
                 .warning(
-                    "if \($0.id) is being cloned or rewound from \(me) or \(target), that work will "
-                        + "have to start again")
+                    "this switchover may interrupt the clone or rewind of \($0.id), which then has "
+                        + "to start again")
             }
     }
 

@@ -96,8 +96,8 @@ extension Rule {
     static let switchoverKill = Rule(
         name: "switchover-kill",
         why:
-            "The shutdown took too long, so Postgres is killed. The switchover continues once no "
-            + "Postgres process can run.",
+            "The old primary's shutdown took too long, so it is killed. The switchover waits until "
+            + "its processes can no longer run.",
         applies: { node in
             node.switchover.run?.phase == .closed && node.isAlive && node.armedEpoch == nil && !node.isDoomed
                 && !node.isUnkillable
@@ -126,7 +126,8 @@ extension Rule {
         })
 
     static let startSwitchover = Rule(
-        name: "start-switchover", why: "The request for a switchover is committed, so the switchover begins.",
+        name: "start-switchover",
+        why: "A majority of the voters has stored the switchover request, so the switchover begins.",
         applies: { $0.isSwitchoverPending },
         action: { node in .beginSwitchover(node.document?.switchover?.target ?? node.me) })
 }

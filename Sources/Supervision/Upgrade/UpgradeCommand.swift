@@ -101,12 +101,14 @@ extension Node {
             }
             return upgrade.awaited.contains(member.id)
                 ? "\(member.id) is upgraded by hard-linking its own data files, and then follows the primary"
-                : "\(member.id) is not waited for during the upgrade. If it misses any "
-                    + "WAL of the old version, it will be cloned again"
+                : "the upgrade will not wait for \(member.id), which gets the new version "
+                    + "afterwards. If \(member.id) misses any WAL of the old version, it will be "
+                    + "cloned again"
         }
         let wayBack =
-            "no standby can be spared to keep the old data. After PostgreSQL \(upgrade.to) has "
-            + "started, the only way to roll back is to restore a backup taken before the upgrade"
+            "no standby is available to keep the old data for a rollback. Once the new version "
+            + "(PostgreSQL \(upgrade.to)) has started, you can go back only by restoring a backup "
+            + "taken before the upgrade"
         return [
             "new client connections must wait while \(me) runs pg_upgrade --link from "
                 + "\(upgrade.from) to \(upgrade.to)"
@@ -154,7 +156,8 @@ extension Node {
         }
         if !dryRun { drive(.propose(document.advancingUpgrade(to: .rollingBack) { $0.failure = nil })) }
         let lines = [
-            "every write that PostgreSQL \(upgrade.to) has accepted since the upgrade is lost",
+            "the rollback will lose every write that PostgreSQL \(upgrade.to) has accepted since the "
+                + "upgrade",
             "\(upgrade.reserve?.name ?? "") becomes the primary with PostgreSQL \(upgrade.from)",
             "the other members are cloned from the new primary, which has no standby until the "
                 + "first clone is complete",
@@ -183,8 +186,9 @@ extension Node {
         }
         if !upgrade.isTended, let failure = upgrading.tendingFailure {
             warnings.append(
-                "after the change of PostgreSQL version, the planner statistics or the backup "
-                    + "repository could not be updated. The update will be tried again: \(failure)")
+                "backups may fail or queries may be slow. The step that updates the backup "
+                    + "repository and the planner statistics after a version change failed, and will be "
+                    + "retried: \(failure)")
         } else if upgrade.isInForce, !upgrade.isTended {
             warnings.append(
                 "the planner's statistics are being gathered: queries may be slow until that is done")

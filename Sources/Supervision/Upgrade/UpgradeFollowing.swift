@@ -35,8 +35,8 @@ extension Rule {
         why: "Postgres is not started or promoted while an upgrade or its rollback is still "
             + "switching between versions.",
         remedy:
-            "wait: the upgrade ends by itself if a majority of the voters is up. If too many "
-            + "voters are down, bring them back",
+            "wait while a majority of the voters is up. Matriarch then completes the version change, "
+            + "or undoes it if it fails. If too many voters are down, bring them back",
         applies: { ($0.isHeldForUpgrade || $0.isDataBarred) && !killUnarmed.applies($0) },
         action: { .wait($0.view.upgrade?.summary) })
 
@@ -92,8 +92,9 @@ extension Rule {
             let reason = node.upgradeRefusal ?? ""
             if node.isReplayPaused {
                 return .wait(
-                    "\(reason). This member must be cloned again, but its WAL replay was "
-                        + "paused, which blocks the clone. To allow the clone, remove <data_directory>.paused"
+                    "\(reason). This member must be cloned again, but someone paused its WAL replay, "
+                        + "which blocks the clone. To allow the clone, remove the marker file "
+                        + "<data_directory>.paused, which holds no table data"
                 )
             }
             guard node.isSourceReachable else {

@@ -89,7 +89,8 @@ extension Rule {
 
     static let rollBackVersion = Rule(
         name: "roll-back-version",
-        why: "The new version's primary has stopped, so the rollback switches the cluster to the old data.",
+        why: "An operator requested a rollback. The primary was stopped for it, and the cluster now "
+            + "switches to the old data.",
         applies: { $0.view.upgrade?.phase == .rollingBack && $0.isLeader && $0.raft.canPropose },
         action: { node in
             guard let document = node.document else { return .wait(nil) }

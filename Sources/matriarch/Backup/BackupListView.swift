@@ -38,8 +38,9 @@ struct BackupListView {
 
     private var spans: [String] {
         report.spans.map {
-            "Can be restored from \(BackupText.time($0.from.time)) to \(BackupText.time($0.to.time)) "
-                + "(\($0.from.lsn) to \($0.to.lsn), timeline \($0.timeline)"
+            "Can be restored to any time between \(BackupText.time($0.from.time)) and "
+                + "\(BackupText.time($0.to.time)) (LSN \($0.from.lsn) to \($0.to.lsn), timeline "
+                + "\($0.timeline)"
                 + (hasVersions ? ", PostgreSQL \($0.major ?? 0))" : ")")
         } + report.gaps.map { "Gap: \($0)" }
     }
@@ -63,7 +64,9 @@ struct BackupListView {
         }
         lines += [report.failure, report.overdue].compactMap { $0.map { "WARNING: \($0)" } }
         if let kind = report.unfinished {
-            lines.append("A \(kind.rawValue) backup is running, or will be resumed")
+            lines.append(
+                "A \(kind.rawValue) backup has not finished. It is still running, or it was "
+                    + "interrupted")
         }
         if let test = report.verified {
             let target = test.target.map { " and replayed WAL to \($0)" } ?? ""

@@ -189,10 +189,10 @@ struct RestoreCommand: Subcommand {
         let plan = chosen.plan
         if let why = chosen.catalog.noteFailure, request.repository != nil {
             Transcript.complain(
-                "warning: could not read the cluster information that Matriarch keeps in the "
-                    + "repository (\(why)). The access rules are therefore taken from the backup. "
-                    + "Check the timeline: it may have been created by a restored copy of the "
-                    + "cluster, not by the original\n"
+                "warning: the access rules (pg_hba.conf) come from the backup, and may be outdated. "
+                    + "Matriarch's own record in the repository can't be read (\(why)). The restore may "
+                    + "also follow a timeline that a restored copy of the cluster wrote. Before you use "
+                    + "the restored data, check that it is the original cluster's\n"
             )
         }
         if let damage = plan.damage { Transcript.complain("warning: \(damage)\n") }

@@ -75,8 +75,8 @@ struct RestoreRequest {
             guard invocation.has(.repository) else {
                 throw Problem(
                     description:
-                        "--new-cluster needs --repository, because there is no running agent to "
-                        + "ask for the repository"
+                        "--new-cluster needs --repository, because a new cluster does not know where "
+                        + "the backups are"
                 )
             }
             return nil

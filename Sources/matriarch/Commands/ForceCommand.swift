@@ -34,7 +34,9 @@ struct ForceCommand: Subcommand {
         var done: Conversation.Accepted?
         (code, done) = conversation.askForChange(arguments)
         guard code == .done, let done else { return code }
-        let hasBegun = "The forced operation has started, and is recorded in the cluster's history"
+        let hasBegun =
+            "The forced \(before == nil ? "change of the quorum" : "failover") has started, and is "
+            + "recorded in the cluster's history. `matriarch status` shows the progress"
         if invocation.has(.noWait) {
             tell(done, hasBegun)
             return .done

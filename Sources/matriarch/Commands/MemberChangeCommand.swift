@@ -26,7 +26,8 @@ struct MemberChangeCommand: Subcommand {
             "matriarch secret rotate",
             "matriarch password rotate replication",
             "matriarch password rotate operator",
-            "Also change any secrets in the access rules (`matriarch access show`) where they were issued",
+            "If `matriarch access show` lists LDAP or RADIUS passwords, change them on those servers "
+                + "too",
         ]
     }
 

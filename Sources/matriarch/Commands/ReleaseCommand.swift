@@ -34,8 +34,8 @@ struct ReleaseCommand: Subcommand {
             if code == .unreachable { return releaseNode() }
             if code == .tryAgain, !lastTry.isPast { return nil }
             let hint =
-                "; if the other members are already released, stop matriarchd on this node and "
-                + "run this command again"
+                "; if `matriarch release` has already ended Matriarch's control of the other "
+                + "members, stop matriarchd on this node and run this command again"
             let isAlone = code == .tryAgain && conversation.status()?.writable != true
             return fail(code, (failure ?? code.meaning) + (isAlone ? hint : ""))
         } ?? late()
@@ -56,7 +56,9 @@ struct ReleaseCommand: Subcommand {
             case .tryAgain: return nil
             case .usage:
                 return fail(
-                    .tryAgain, "matriarchd exited before it learned of the release: start matriarchd again")
+                    .tryAgain,
+                    "Matriarch still manages this node, because matriarchd exited too early. "
+                        + "Start matriarchd, then run this command again")
             default: return show(outcome)
             }
         } ?? late()

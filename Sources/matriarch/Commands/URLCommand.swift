@@ -14,8 +14,8 @@ struct URLCommand: Subcommand {
         guard named.isEmpty || invocation[.region] == nil else {
             return fail(
                 .usage,
-                "--region and --host can't be used together: --region sorts the members in the URL, and "
-                    + "--host replaces them"
+                "--region and --host can't be used together. Use --region to list that region's "
+                    + "members first in the URL, or --host to list only the hosts that you give"
             )
         }
         var poller = StatusPoller(conversation)

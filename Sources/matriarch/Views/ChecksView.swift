@@ -21,6 +21,7 @@ struct ChecksView {
     }
 
     private static let legend =
-        "The CHECKS column of `matriarch status` counts only the checks in the groups pg, vm and role. "
-        + "That command lists failed readiness checks below its table."
+        "`matriarch status` counts a check in its CHECKS column only if the GROUP above is pg, vm or "
+        + "role. Other failed checks, which show that a member is not ready to be the primary, appear "
+        + "below the status table."
 }

@@ -43,16 +43,18 @@ struct RotationStory: Encodable {
         } else {
             lines = ["The agents' certificate authority was replaced"]
             lines.append(
-                "This node has no cluster secret: if another member has one, run this "
-                    + "command on that member too"
+                "No cluster secret was rotated, because this node uses only certificates. If another "
+                    + "member has a secret file (see its cluster_secret_file), run this command on that "
+                    + "member too"
             )
         }
         if let outdated = progress.outdatedFile {
             lines.append(
                 "warning: \(outdated) could not be updated with the new secret: \(progress.failure ?? "")")
             lines.append(
-                "The agents do not need the new secret in that file; `matriarch doctor` shows how "
-                    + "to update the file on each node"
+                "The cluster keeps working, because the agents have their own copy of the new "
+                    + "secret. Update that file before you copy it to a new member; `matriarch doctor` "
+                    + "shows how"
             )
         }
         let away = status.security?.withFormerSecret ?? []

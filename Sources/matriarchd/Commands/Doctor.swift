@@ -214,7 +214,9 @@ final class Doctor {
             let way = offset > 0 ? "ahead of" : "behind"
             let held =
                 ClockAgreement.agree(offset / 1000, 0)
-                ? "" : ". A primary whose clock is wrong takes no backup"
+                ? ""
+                : ". Scheduled backups stop only while the primary's clock disagrees with a "
+                    + "majority of the members"
             return Finding(
                 .warning, "clock",
                 "its clock is \(abs(offset)) ms \(way) the clock of \(name): timestamps in logs and "

@@ -39,8 +39,8 @@ final class Inquiries: PeerService {
     func unlogged(_ done: @escaping ([String]) -> Void) {
         guard let primary = node.openPrimary else { return done([]) }
         let unknown = [
-            "the check for unlogged tables, which a switchover empties, was skipped: "
-                + "\(primary) did not answer in time"
+            "a switchover empties all unlogged tables. \(primary) did not answer in time, so it is "
+                + "not known whether you have any"
         ]
         peers.ask(primary, PeerRequests.unlogged, "", within: Self.budget * 2) {
             done($0.flatMap(\.self) ?? unknown)

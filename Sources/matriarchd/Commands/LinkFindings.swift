@@ -107,8 +107,8 @@ struct LinkFindings {
             "copy the current secret from a member to the node that has the old secret, and restart "
                 + "matriarchd on that node"
         case .revoked:
-            "stop matriarchd on the refused node, or give that node a certificate with a new key and "
-                + "let it join again"
+            "if the removed node should stay out of the cluster, stop matriarchd on it. If it should "
+                + "join again, give it a certificate with a new key"
         case .otherCluster, .ownName, .otherName, .otherVersions, .malformed, .tooManyLinks, .refusedByPeer:
             "fix the reported cause on one of the two nodes and restart matriarchd on that node, or "
                 + "correct the `peers` setting"

@@ -23,7 +23,9 @@ struct OldLibraries {
 
     /// The guard is linked statically.
     private func ofOurs() throws -> [Finding] {
-        let replace = "on that node, run: systemctl kill --kill-whom=main -s SIGUSR2 matriarchd"
+        let replace =
+            "restart only the agent; Postgres keeps running. On that node, run: systemctl kill "
+            + "--kill-whom=main -s SIGUSR2 matriarchd"
         let remedies = [
             "matriarch-proxy": replace,
             "matriarch-tls":

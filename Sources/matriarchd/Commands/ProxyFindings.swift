@@ -28,9 +28,10 @@ enum ProxyFindings {
             return [
                 Finding(
                     .alarm, "access",
-                    "the proxy is turned off on this member, but the access rules need the proxy to "
-                        + "pass on client addresses. While this member is the primary or serves reads, "
-                        + "the proxies on the other nodes refuse client connections",
+                    "clients can't reach this member through other nodes whenever it is the primary "
+                        + "or serves reads. The access rules need each client's address. Only this "
+                        + "member's own proxy can pass that address to its Postgres, and that proxy is "
+                        + "turned off",
                     remedy: "set proxy_port on that node, and restart the agent")
             ]
         }

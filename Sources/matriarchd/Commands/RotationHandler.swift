@@ -30,7 +30,13 @@ final class RotationHandler {
         if isQuestion(call) { return call.reply(secrets?.progress ?? RotationProgress(isStored: true)) }
         guard let key = call.arguments[.key], ClusterSecret(hexadecimal: key) != nil,
             let new = call.arguments[.secret].flatMap({ ClusterSecret(hexadecimal: $0) })
-        else { return call.fail(.usage, "the request must have a key and a secret of 64 hexadecimal digits") }
+        else {
+            return call.fail(
+                .usage,
+                "nothing was rotated, because the agent received a malformed request (the key and the "
+                    + "secret must each have 64 hexadecimal digits). Use `matriarch secret rotate`, which "
+                    + "generates both")
+        }
         if document.security?.keys.former.contains(key) == true {
             return call.fail(.refused, "a later `matriarch secret rotate` has replaced this rotation")
         }
@@ -46,9 +52,10 @@ final class RotationHandler {
     }
 
     private static let derivedAuthority =
-        "replication_certificates derives its certificates from the cluster secret, so a rotation would stop "
-        + "replication. First set replication_certificates to 'offer' on every node, then to 'off' on every "
-        + "node. Use `matriarch config set tls=on` to protect replication instead"
+        "a rotation would stop replication, because replication_certificates derives its "
+        + "certificates from the cluster secret. First set replication_certificates to 'offer' "
+        + "(certificates are optional) on every node. Then set it to 'off' on every node. Finally run "
+        + "`matriarch config set tls=on`, so that replication is encrypted again"
 
     private func rotatePassword(_ call: ControlCall, _ document: ClusterDocument) {
         guard let role = call.arguments[.role].flatMap(RotatedRole.init) else {

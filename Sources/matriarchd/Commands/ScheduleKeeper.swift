@@ -89,7 +89,10 @@ final class ScheduleKeeper {
             // A later leader may have dropped this change, and then has the command in its schedule.
             if node.document?.scheduled.contains(command) == true { return stage = .idle }
             return end(
-                command, .warning, "was not run by \(node.me): the Raft leader changed at the scheduled time")
+                command, .warning,
+                "was not run by \(node.me), because the leader changed at that time. Check "
+                    + "`matriarch events`, and schedule it again if the new leader has not run it and "
+                    + "no longer has it scheduled")
         }
         guard let now = clock.now else { return }
         let late = now - command.at

@@ -198,9 +198,10 @@ final class SettingsHandler: PeerService {
         guard let level = weakCommitLevel(in: change.set), let mode = change.mode ?? mode,
             mode == .quorum || mode == .quorumStrict
         else { return nil }
-        return "synchronous_commit = \(level) would have no effect: with synchronous_mode = "
-            + "\(SynchronousMode(mode).rawValue) matriarchd forces it to on, so that a failover loses no "
-            + "commit. Set synchronous_commit for a session or a role, or set synchronous_mode=off"
+        return "synchronous_commit = \(level) would have no effect as a cluster-wide setting. With "
+            + "synchronous_mode = \(SynchronousMode(mode).rawValue), Matriarch keeps "
+            + "synchronous_commit = on, so that a failover loses no commit. Use SET or ALTER ROLE to "
+            + "change it for one session or role, or set synchronous_mode=off"
     }
 
     /// The warning when an accepted change leaves a `synchronous_commit` that is or will be overruled.

@@ -120,8 +120,9 @@ final class GuardKeeper {
         guard case .success(.done(let state)) = result, state.postmaster == nil else {
             if opened.guardProcess.map(sidecar.hasOtherSettings) == true {
                 Log.warning(
-                    "changed settings of the guard (the process that supervises Postgres), such as the "
-                        + "watchdog settings, take effect only when the node restarts"
+                    "the guard still uses its old settings, such as those of the watchdog. To apply "
+                        + "the new ones, run `systemctl restart matriarchd`, which also restarts Postgres "
+                        + "on this node"
                 )
             }
             return takeWelcome(result)
@@ -152,8 +153,8 @@ final class GuardKeeper {
         guard isOld || sidecar.hasOtherSettings(process) else { return false }
         isRenewed = true
         Log.notice(
-            "restarting the guard (the process that supervises Postgres), because its "
-                + "\(isOld ? "program" : "settings") changed"
+            "restarting the guard, because its \(isOld ? "program" : "settings") changed. Postgres "
+                + "is not running on this node, so it is not affected"
         )
         opened.close()
         link = nil

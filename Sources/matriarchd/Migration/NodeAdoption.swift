@@ -21,8 +21,8 @@ struct NodeAdoption {
         guard configuration.nodeKind == .data else {
             return (
                 AdoptionReport(obstacles: [
-                    "node_kind is \(configuration.nodeKind), so this node holds no data and has "
-                        + "nothing to adopt"
+                    "this node can't take over an existing Postgres data directory, because its "
+                        + "node_kind is \(configuration.nodeKind). Run this command on a data node"
                 ]), true
             )
         }
@@ -190,8 +190,9 @@ struct NodeAdoption {
         let path = configuration.clusterSecretPath
         if configuration.tlsCAFile != nil {
             return [
-                "if tls_ca_file is the original cluster's CA, the members of that cluster will "
-                    + "accept this node's certificate"
+                "if tls_ca_file is the original cluster's CA, this copy is not isolated from that "
+                    + "cluster, whose members will accept its certificate. Use a separate CA for the new "
+                    + "cluster"
             ]
         }
         if configuration.clusterSecretFile == nil, !Files.exists(path) {

@@ -76,7 +76,10 @@ struct NodeRelease {
         let passwords =
             "The passwords of \(document.credentials.operatorRole) and "
             + "\(document.credentials.replicationRole) are in \(configuration.stateDirectory)"
-        return ["\(name) is released: it is \(member.role). There is no automatic failover any more"]
+        return [
+            "\(name) is released from Matriarch's control. There is no automatic failover any more. "
+                + "Its Postgres is now configured as \(member.role)"
+        ]
             + (notes + [passwords]).map { "- \($0)" }
             + [
                 "On each machine, run these commands (on a witness, only the first), or hand "

@@ -69,7 +69,8 @@ struct ReleaseProgram {
     {
         guard let member = release.member(of: document) else {
             return [
-                "\(configuration.nodeName) has no data: the release only stops matriarchd on that node"
+                "\(configuration.nodeName) has no data, so `matriarch release` only stops matriarchd "
+                    + "on that node"
             ]
         }
         if let parent = configuration.postgresInstance.postmasterParent, parent != release.guardProcess?.pid {

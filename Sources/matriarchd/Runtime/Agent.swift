@@ -329,8 +329,9 @@ final class Agent {
     /// Sets the state aside for an operator, and replaces this process by one with a fresh state.
     private func startOver(_ data: DataState, _ origin: Belonging) {
         Log.warning(
-            "the agent is starting over with an empty cluster state; the old state files are kept as "
-                + "state.*.damaged"
+            "this node will rejoin the cluster automatically. Its Postgres data is checked, and "
+                + "rewound or cloned again if necessary. The agent is starting over with an empty cluster "
+                + "state; the old state files are kept as state.*.damaged"
         )
         do {
             try states.startOver(with: StateDirectory.fresh(local.node.settings.member.id, data, origin))
@@ -409,8 +410,9 @@ extension Agent: PeerNetworkDelegate {
     private func tellMisunderstood(_ peer: PeerIdentity, _ error: EnvelopeError) {
         complain(
             .notUnderstood,
-            "runs matriarchd \(Release.version), and \(peer.name) runs \(peer.agentVersion). "
-                + "\(peer.name) sent \(error)")
+            "can't read a message from \(peer.name), possibly because their Matriarch versions "
+                + "differ (\(Release.version) on this member, \(peer.agentVersion) on \(peer.name)): "
+                + "\(error)")
     }
 
     /// A peer tries again and again, so the alarm ends when it has not failed for a while.

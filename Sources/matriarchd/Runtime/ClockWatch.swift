@@ -82,8 +82,8 @@ final class ClockWatch {
             switch verdict {
             case .agreed, .unknown: nil
             case .disputed(let ahead, let other):
-                "is \(abs(ahead)) s \(ahead > 0 ? "ahead of" : "behind") that of \(other), and does not "
-                    + "agree with a majority of the members. While it is the primary, this member \(held)"
+                "is \(abs(ahead)) s \(ahead > 0 ? "ahead of" : "behind") the clock of \(other), and "
+                    + "does not agree with a majority of the members. A primary with such a clock \(held)"
             case .stepped(let step):
                 "was set \(step > 0 ? "forward" : "back") by \(abs(step)) s: for "
                     + "\(ClockAgreement.settlingTime.wholeSeconds / 60) minutes this member \(held)"

@@ -111,8 +111,9 @@ final class SecretKeeper {
             (stored, obstacle, writeFailure, isBusy) = (written, reason, nil, false)
             if let reason {
                 onWarning?(
-                    "\(files.configured) does not contain the new secret after the rotation "
-                        + "(\(reason)): new members need \(files.copy)"
+                    "the existing members keep working, but the rotation could not update "
+                        + "\(files.configured) (\(reason)). When you add a member, give it a copy of "
+                        + "\(files.copy) instead"
                 )
             }
             useRing()

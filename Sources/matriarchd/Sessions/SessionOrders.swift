@@ -31,7 +31,8 @@ final class SessionOrders: PeerService {
             var lines = ["sessions that move to the new primary: \(tally.movable)"]
             if tally.busy > 0 {
                 lines.append(
-                    "sessions that move if their transaction ends within drain_timeout: \(tally.busy)")
+                    "sessions in a transaction: \(tally.busy) (they move to the new primary if the "
+                        + "transaction ends within drain_timeout, and are terminated otherwise)")
             }
             if !tally.unmovable.isEmpty {
                 let count = tally.unmovable.values.reduce(0, +)

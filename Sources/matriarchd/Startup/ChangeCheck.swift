@@ -53,8 +53,8 @@ struct ChangeCheck {
                 + "address"
         }
         guard Self.isOwn(running.nodeAddress), !Self.isOwn(next.nodeAddress) else { return nil }
-        return "this machine does not have that address: add the address first, or restart the node "
-            + "once the machine has it"
+        return "this machine does not have that address. Add the address to a network interface before "
+            + "you restart matriarchd"
     }
 
     private var deafness: String? {
@@ -87,8 +87,9 @@ struct ChangeCheck {
             return "the member's data is not in that directory: " + move
         case "cluster_secret_file", "tls_ca_file":
             guard document.members.count > 1, !keepsProof else { return nil }
-            return "the other members would refuse this member. Use `matriarch secret rotate` to change "
-                + "the secret, and keep the secret until all members have certificates"
+            return "the other members would refuse this member. To change the cluster secret, use "
+                + "`matriarch secret rotate` instead. If you are switching to tls_ca_file, remove the "
+                + "secret only after every member has a certificate from that CA"
         default: return nil
         }
     }

@@ -64,8 +64,9 @@ extension Service {
         let links = SocketLinks(to: configuration.postgresInstance)
         do { try links.keep(ports: ports.filter { $0 != 0 }) } catch {
             Log.warning(
-                "the links to the Unix sockets can't be created, so clients that give no host "
-                    + "can't connect", [("error", "\(error)")])
+                "local clients that give no host can't connect, because the symbolic links to the "
+                    + "Unix sockets can't be created in \(SocketLinks.usualDirectory). Check that "
+                    + "directory's permissions", [("error", "\(error)")])
         }
     }
 

@@ -54,8 +54,9 @@ extension Configuration {
         let document = state?.hard.committed?.document
         guard let refusal = refusal(ofLease: document?.lease ?? leaseDuration) else { return }
         let remedy =
-            ". First remove the setting watchdog_device. Then change the cluster's lease_duration with "
-            + "`matriarch config set`. Finally set watchdog_device again"
+            ". You can change lease_duration only while the agent runs, so first remove "
+            + "watchdog_device and start the agent. Then raise lease_duration with `matriarch config "
+            + "set`. Finally set watchdog_device again"
         throw StartError(refusal + (document == nil ? "" : remedy))
     }
 

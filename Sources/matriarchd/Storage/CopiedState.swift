@@ -21,8 +21,9 @@ struct CopiedState {
         let lock: FileLock
         do { lock = try Files.lock("\(path)/lock") } catch let held as FileLock.Held {
             throw StartError(
-                "matriarchd has run here, and still uses state_directory = '\(path)' (\(held)). To adopt a "
-                    + "copy of a member's data, use a node that has its own data and state directories"
+                "matriarchd is running, and still uses state_directory = '\(path)' (\(held)). A copy "
+                    + "of a member's data can't share directories with a running member. Give the copy its "
+                    + "own data_directory and state_directory"
             )
         }
         var file = TwoSlotFile(directory: path)

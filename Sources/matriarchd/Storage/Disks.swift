@@ -74,7 +74,7 @@ final class Disks: Sendable {
     func missing(of places: [Place], mounted: MountTable, declared: MountTable) throws -> Missing? {
         func told(_ place: Place, _ mount: String, _ holds: String, way: String) -> Missing {
             Missing(
-                reason: "no disk is mounted at \(mount), which \(holds) \(place.use) '\(place.path)'",
+                reason: "no disk is mounted at \(mount), but \(place.use) '\(place.path)' \(holds)",
                 remedy:
                     "mount that disk or a new one; this node then continues automatically. To continue "
                     + "without a separate disk at that path, \(way)"
@@ -83,7 +83,7 @@ final class Disks: Sendable {
         for file in files where Files.exists(file) {
             for place in try recorded(in: file, among: places) {
                 guard let mount = place.mount, !mounted.points.contains(mount) else { continue }
-                return told(place, mount, "held", way: "remove \(file)")
+                return told(place, mount, "was on a disk mounted there", way: "remove \(file)")
             }
         }
         for place in places where Self.isEmpty(place.path) {
@@ -91,7 +91,8 @@ final class Disks: Sendable {
                 !mounted.points.contains(mount)
             else { continue }
             return told(
-                place, mount, "according to /etc/fstab holds", way: "remove the mount point from /etc/fstab")
+                place, mount, "needs that disk according to /etc/fstab",
+                way: "remove the mount point from /etc/fstab")
         }
         return nil
     }
@@ -170,8 +171,9 @@ final class Disks: Sendable {
             guard let file else {
                 let directories = files.map(Files.directory(of:)).joined(separator: ", ")
                 return Log.info(
-                    "the list of this node's disks, which is used to detect a missing mount, was not "
-                        + "saved: none of \(directories) is both writable and on a different disk"
+                    "a missing mount may go unnoticed, because the list of this node's disks was not "
+                        + "saved. To fix this, one of \(directories) must be writable and must not be on a "
+                        + "disk that the list includes"
                 )
             }
             try Files.replaceDurably(file, try JSON.bytes(of: entries), mode: 0o644)

@@ -69,12 +69,10 @@ struct StateDirectory {
             }
         case .corrupt(let damage):
             throw StartError(
-                "the state in \(path) is damaged in both copies (\(damage)). It held this "
-                    + "member's term, vote "
-                    + "and cluster configuration; without it the member must not vote. Check the disk "
-                    + "for faults. If another member is the primary, move state.a and state.b away and "
-                    + "start matriarchd. This node then joins again as a new instance and clones its "
-                    + "data from the primary"
+                "matriarchd can't start, because the state in \(path) is damaged in both copies "
+                    + "(\(damage)). First check the disk for faults. Then wait until another member is the "
+                    + "primary. Only then move state.a and state.b away and start matriarchd. This node "
+                    + "then rejoins, and its Postgres data may be replaced by a clone of the primary"
             )
         case .loaded(let bytes, _, let damaged):
             let durable = try decode(bytes)
