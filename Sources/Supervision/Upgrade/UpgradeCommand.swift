@@ -107,8 +107,8 @@ extension Node {
         }
         let wayBack =
             "no standby is available to keep the old data for a rollback. Once the new version "
-            + "(PostgreSQL \(upgrade.to)) has started, you can go back only by restoring a backup "
-            + "taken before the upgrade"
+            + "(PostgreSQL \(upgrade.to)) has started, the only way to roll back is to restore a "
+            + "backup taken before the upgrade"
         return [
             "new client connections must wait while \(me) runs pg_upgrade --link from "
                 + "\(upgrade.from) to \(upgrade.to)"
@@ -156,8 +156,8 @@ extension Node {
         }
         if !dryRun { drive(.propose(document.advancingUpgrade(to: .rollingBack) { $0.failure = nil })) }
         let lines = [
-            "the rollback will lose every write that PostgreSQL \(upgrade.to) has accepted since the "
-                + "upgrade",
+            "if you roll back, every write that PostgreSQL \(upgrade.to) has accepted since the "
+                + "upgrade is lost",
             "\(upgrade.reserve?.name ?? "") becomes the primary with PostgreSQL \(upgrade.from)",
             "the other members are cloned from the new primary, which has no standby until the "
                 + "first clone is complete",
@@ -188,7 +188,7 @@ extension Node {
             warnings.append(
                 "backups may fail or queries may be slow. The step that updates the backup "
                     + "repository and the planner statistics after a version change failed, and will be "
-                    + "retried: \(failure)")
+                    + "tried again: \(failure)")
         } else if upgrade.isInForce, !upgrade.isTended {
             warnings.append(
                 "the planner's statistics are being gathered: queries may be slow until that is done")

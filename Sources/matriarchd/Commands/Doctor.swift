@@ -215,8 +215,8 @@ final class Doctor {
             let held =
                 ClockAgreement.agree(offset / 1000, 0)
                 ? ""
-                : ". Scheduled backups stop only while the primary's clock disagrees with a "
-                    + "majority of the members"
+                : ". If the primary's clock disagrees with a majority of the members, scheduled "
+                    + "backups stop, and an alarm reports that"
             return Finding(
                 .warning, "clock",
                 "its clock is \(abs(offset)) ms \(way) the clock of \(name): timestamps in logs and "
