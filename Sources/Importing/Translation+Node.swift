@@ -88,10 +88,9 @@ extension Translation {
         set("synchronous_mode", "quorum_strict", from: origin)
         remark(
             .attention, origin,
-            "Matriarch chooses the synchronous standbys. With two standbys in the primary's region, a "
-                + "commit waits for one of them. With four, it waits for two. If your commits currently "
-                + "wait for more standbys, or for specific ones, Matriarch gives WEAKER protection "
-                + "against data loss.")
+            "Protection against data loss may become WEAKER. Matriarch chooses the synchronous "
+                + "standbys itself, and a commit waits for half of the standbys in the primary's region, "
+                + "rounded up. Check whether your commits now wait for more standbys, or for specific ones.")
         noteFirstStandby()
     }
 

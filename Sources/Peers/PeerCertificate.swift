@@ -17,8 +17,8 @@ public struct PeerCertificate: Sendable {
             switch self {
             case .files(let certificate, _, _): "put a new certificate into \(certificate)"
             case .authority(let key, let authorities):
-                "make sure that \(key) can be read, and that the matching CA certificate in \(authorities) "
-                    + "is not about to expire"
+                "renewal needs the CA's key and certificate. Check that \(key) is readable, and that "
+                    + "the CA certificate in \(authorities) is not about to expire"
             case .secret: "restart matriarchd"
             }
         }

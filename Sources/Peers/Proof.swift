@@ -27,9 +27,9 @@ public struct CertificateError: Error, Equatable, Sendable, CustomStringConverti
         case .authority(let keyPath, let authoritiesPath):
             (key, authorities) = ("tls_ca_key_file = '\(keyPath)'", "tls_ca_file = '\(authoritiesPath)'")
             description =
-                "\(key): cannot issue a certificate for '\(name)' (\(reason)); the file must hold the "
-                + "private key of a CA in \(authorities). The key must be in PEM form, without a "
-                + "password"
+                "\(key): cannot issue a certificate for '\(name)' (\(reason)). This key file must "
+                + "hold a CA's private key, in PEM form and without a password. That CA's certificate "
+                + "must be in \(authorities)"
             return
         case .secret:
             description = "cannot issue a certificate for '\(name)' from the cluster secret: \(reason)"

@@ -148,7 +148,8 @@ public struct TwoSlotFile: Sendable {
         func number(_ field: Range<Int>) -> UInt64 { UInt64(littleEndianBytes: bytes[field]) }
         guard number(8..<12) == UInt64(format) else {
             return .bad(
-                "\(path): the file has format \(number(8..<12)), but this program reads format \(format)")
+                "\(path): the file is from another version of Matriarch, or is damaged. It has "
+                    + "format \(number(8..<12)), but this program reads format \(format)")
         }
         guard number(20..<28) == UInt64(payload.count) else {
             return .bad(

@@ -68,8 +68,8 @@ enum RepmgrMappings {
         KeyMapping(.noCounterpart, "restore_command archive_cleanup_command", KeyMapping.fromArchive),
         KeyMapping(
             .adopted, "recovery_min_apply_delay",
-            "The delay is kept in this standby's own Postgres settings. A delayed standby is never "
-                + "promoted."),
+            "You need not set the delay again: this standby keeps it in its own Postgres settings. A "
+                + "delayed standby is never promoted."),
         KeyMapping(
             .noCounterpart,
             "log_level log_facility log_file log_status_interval loglevel logfacility logfile",

@@ -55,7 +55,8 @@ struct AdoptedAccess {
             if access(trial.runtimeDirectory, W_OK | X_OK) != 0 { trial.runtimeDirectory = "/tmp" }
             if let reason = try TrialServer(trial).obstacle(toLoading: client) {
                 report.lines.append(
-                    "could not test whether Postgres accepts the access rules (pg_hba.conf): \(reason)")
+                    "the access rules (pg_hba.conf) are adopted untested, because a temporary "
+                        + "Postgres could not be used to test them: \(reason)")
             }
             report.lines += notes(client, own)
         } catch {
@@ -65,9 +66,9 @@ struct AdoptedAccess {
 
     private func notes(_ client: ClientRules, _ own: OwnNetworks) -> [String] {
         var notes = [
-            "\(path) becomes the cluster's access rules, together with the user name maps "
-                + "(pg_ident.conf). Rules still match the client's own address, even if the client "
-                + "connects through another node's proxy. Rules of type local apply to the Unix socket in "
+            "the whole cluster will use the rules in \(path) and the user name maps in "
+                + "pg_ident.conf. Rules still match the client's own address, even if the client connects "
+                + "through another node's proxy. Rules of type local apply to the Unix socket in "
                 + "\(old.socketDirectory)"
         ]
         notes += client.rules.compactMap { rule in
@@ -100,7 +101,8 @@ struct AdoptedAccess {
         }
         guard rule.method == "trust" else { return nil }
         return "this trust rule lets clients connect without a password. If it covers a loopback "
-            + "address, it applies to local clients on every member"
+            + "address, it will also admit clients that connect to localhost on other members. Check "
+            + "that you want this"
     }
 
     private var ownAddress: String { old.listenAddresses == "*" ? "127.0.0.1" : old.listenAddresses }

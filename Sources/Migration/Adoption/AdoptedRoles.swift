@@ -113,9 +113,9 @@ struct AdoptedRoles {
             return "the role \(operatorRole) has no password, so the agent will generate one"
         }
         return
-            "\(operatorRole) keeps its password, but Matriarch does not know that password. `matriarch "
-            + "connect` and the file operator_password need it. After the adoption, put the password "
-            + "into a file and run: matriarch password rotate operator --password-file FILE"
+            "`matriarch connect` can't use the password of the role \(operatorRole) yet. The role "
+            + "keeps its password, but Matriarch does not know it. After the adoption, put that same "
+            + "password into a file and run: matriarch password rotate operator --password-file FILE"
     }
 
     /// While clients still write, this costs them no time.

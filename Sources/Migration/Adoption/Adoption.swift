@@ -73,9 +73,9 @@ public struct Adoption {
         }
         if server.postmaster != nil, server.session == nil {
             report.lines.append(
-                "adopt can't log in as a superuser: set PGUSER and PGPASSWORD. Without a login, "
-                    + "adopt reads the settings from the configuration files, and can't speed up the "
-                    + "shutdown with a checkpoint")
+                "adopt can't log in as a superuser, but can continue. It will read the settings from "
+                    + "the configuration files, and the shutdown may take longer. To let adopt log in, set "
+                    + "PGUSER and PGPASSWORD")
         }
         report.lines += try manager.leftovers()
         FormerService(server: server, settingsDirectory: Files.directory(of: settings.file)).examine(

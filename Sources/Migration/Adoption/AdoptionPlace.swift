@@ -73,8 +73,8 @@ struct AdoptionPlace {
     }
 
     func obstacle(_ what: String) -> String {
-        "\(what) depends on the location of the data directory, which adopt would move: change that "
-            + "path, or \(staying)"
+        "\(what) would break, because adopt would move the data directory. Either make it "
+            + "independent of the data directory's location, or \(staying)"
     }
 
     func linkObstacles() throws -> [String] {

@@ -152,11 +152,12 @@ struct SettingDifferences {
         return "with synchronous_mode = \(mode) "
             + ([
                 "off": "commits will not wait" + strict,
-                "auto": "replication is asynchronous until three members have valid data. Then it is "
-                    + "synchronous, but commits stop waiting for a standby that fails"
+                "auto": "replication is asynchronous until three members have a complete copy of the "
+                    + "data. After that it is synchronous, but can fall back to asynchronous when "
+                    + "standbys fail"
                     + strict,
-                "quorum": "replication is asynchronous until a standby has joined the cluster. Then it is "
-                    + "synchronous, but commits stop waiting for a standby that fails" + strict,
+                "quorum": "replication is asynchronous until a standby has joined the cluster. After that "
+                    + "it is synchronous, but can fall back to asynchronous when standbys fail" + strict,
             ][mode] ?? "commits wait only for standbys that have joined the cluster")
     }
 
@@ -178,9 +179,9 @@ struct SettingDifferences {
         let clients = "clients and jobs that use a Unix socket, such as those of pg_cron,"
         if let directory = terms.proxySocketDirectory {
             return
-                "the socket of port \(terms.proxyPort) in \(directory) routes to the primary through "
-                + "the proxy. As a result, \(clients) are checked against the access rules for "
-                + "127.0.0.1, not against the rules of type local"
+                "\(clients) will need an access rule for 127.0.0.1 instead of a rule of type local. "
+                + "The reason is that the proxy serves the socket in \(directory) (port "
+                + "\(terms.proxyPort)), and forwards its connections to the primary over TCP"
         }
         let place = terms.mayShareMachine ? "" : ", and linked from \(usual)"
         return "the Unix socket will be in \(instance.socketDirectory)\(place) (previously in "

@@ -84,8 +84,8 @@ public struct CopyAdoption {
     }
 
     private static let passwordNotes = [
-        "roles and their passwords are kept, but the operator's role and the replication role get "
-            + "the new cluster's passwords",
+        "the administrators' superuser (postgres by default) and the replication role get new "
+            + "passwords. All other roles keep their passwords",
         "the new cluster has no backups until you run: matriarch backup configure",
     ]
 

@@ -19,8 +19,8 @@ struct CopyCheck {
         for subpath in try subpaths() where !Files.isDirectory(copy.data(subpath)) {
             guard let target = Files.target(of: copy.data(subpath)) else { continue }
             throw refusal(
-                "\(subpath) is a link to \(target), which does not exist: put the copy of that "
-                    + "directory at that path, or point the link at the copy")
+                "\(subpath) is a link to \(target), which does not exist. Restore the linked "
+                    + "directory to \(target). If you restored it elsewhere, correct the link")
         }
         for subpath in ["base", "global", "pg_xact", "pg_wal"]
         where try PostgresFiles.names(in: copy.data(subpath), as: subpath).isEmpty {
@@ -46,8 +46,9 @@ struct CopyCheck {
         for other in others.sorted() {
             if let shared = own.first(where: { Files.isSame(copy.data($0), "\(other)/\($0)") }) {
                 throw refusal(
-                    "the copy's \(shared) points to files that the data directory \(other) also uses. "
-                        + "First copy those files too. Then point \(copy.data(shared)) at the new copy")
+                    "\(shared) points to files that the data directory \(other) also uses. First "
+                        + "copy those files to a new location. Then point \(copy.data(shared)) at that "
+                        + "location")
             }
         }
         // A directory that can't be read matters only if the WAL creates a tablespace.

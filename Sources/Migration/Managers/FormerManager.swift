@@ -43,9 +43,9 @@ struct FormerManager {
             sessions?.hasStandbys != false
         else { return [] }
         return [
-            "Patroni is not paused, and would promote a standby on another machine. First start Patroni "
-                + "here again, so that you can pause it. Then \(Manager.patroni.remedy). If no Patroni "
-                + "runs anywhere, stop Postgres yourself instead, and run adopt again"
+            "a Patroni on another machine would promote a standby, because Patroni was stopped here "
+                + "without being paused. If Patroni is stopped on all machines, stop Postgres yourself and "
+                + "run adopt again. Otherwise, first start Patroni here. Then \(Manager.patroni.remedy)"
         ]
     }
 
@@ -134,7 +134,8 @@ struct FormerManager {
                     + "member with the same name has joined the cluster", others
             ),
             (
-                "Patroni's copies of logical slots are dropped, and copied again from the primary",
+                "adopt will drop Patroni's copies of these logical slots, and the agent will copy "
+                    + "them again. The slots on the primary are not affected",
                 slots.copies
             ),
             (

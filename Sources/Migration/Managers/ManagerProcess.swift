@@ -46,8 +46,8 @@ struct ManagerProcess {
             ? "may be managing this data directory, but its configuration does not show which "
                 + "directory it manages"
             : "manages this data directory"
-        return "\(manager.daemon) (process \(pid)) \(what). That process must be stopped, even if it is "
-            + "paused: \(manager.remedy)"
+        return "\(manager.daemon) (process \(pid)) \(what). A paused cluster is not enough, because the "
+            + "process itself must be stopped: \(manager.remedy)"
     }
 
     private var hasOtherNetwork: Bool {

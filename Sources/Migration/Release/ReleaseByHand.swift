@@ -10,7 +10,7 @@ public struct ReleaseByHand {
     private let state: DurableState
 
     private static let timeout = Duration.seconds(3)
-    private static let doing = "cannot release this node, because it would start as a primary"
+    private static let doing = "cannot release this node, because it might start as a second primary"
 
     public init(_ member: ReleasedMember, _ state: DurableState) {
         (self.member, self.state) = (member, state)
@@ -47,16 +47,16 @@ public struct ReleaseByHand {
         if let signOfSuccessor {
             throw PostgresError.refused(
                 Self.doing,
-                "\(signOfSuccessor). Release \(names) first, and start Postgres on each. If one of them is "
-                    + "then a primary, create standby.signal in this node's data directory. Finally, run "
-                    + "this command again")
+                "\(signOfSuccessor). First release \(names), and start Postgres there. If that "
+                    + "Postgres is a primary, create standby.signal in this node's data directory. Then, "
+                    + "primary or not, run this command again")
         }
         return [
-            "WARNING: this node will start as a primary, because it was the primary when its agent last "
-                + "ran. This node gets no answer from the agent or from Postgres on \(names). If another "
-                + "member was promoted, or is still running but unreachable, there will be two primaries",
-            "WARNING: release the other members too, before matriarchd starts on any of them. "
-                + "Otherwise their agents would elect a new primary",
+            "WARNING: this node will start as a primary, because it was the primary when its agent "
+                + "last ran. \(names) can't be reached. If another member was promoted, or is still "
+                + "running, there will be two primaries. Check \(names) before you start Postgres here",
+            "WARNING: the other members would elect a new primary if their agents ran. Make sure "
+                + "that matriarchd is stopped on all of them, and release them too",
         ]
     }
 
@@ -89,8 +89,10 @@ public struct ReleaseByHand {
             guard let doubt = doubt(about: other, port) else { continue }
             throw PostgresError.refused(
                 Self.doing,
-                "port \(port) of \(other.id) is open, and \(doubt). If \(other.id) is a standby whose proxy "
-                    + "still runs, release that node first")
+                "\(other.id) may be a primary, or may follow a newer one. The port \(port) of "
+                    + "\(other.id) is open, and \(doubt). If \(other.id) is a standby whose proxy still "
+                    + "runs, release that node first. If it is the primary, create standby.signal in this "
+                    + "node's data directory")
         }
         return !ports.isEmpty
     }

@@ -71,7 +71,8 @@ struct ReleasedTLS {
         ]
         if isRequired { verification = Self.byAuthority }
         notes.append(
-            "TLS: \(Self.serverName) is a copy of \(given.certificate) and its key, and expires when "
-                + "that certificate does. Standbys log in with a password")
+            "TLS: the certificate \(given.certificate) and its key are copied into "
+                + "\(Self.serverName). Replace that file before the certificate expires. Standbys log in "
+                + "with a password, not with a certificate")
     }
 }

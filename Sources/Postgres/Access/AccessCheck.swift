@@ -71,8 +71,8 @@ extension PostgresInstance {
                 let verdict = rule?.isReject == false ? "allowed" : "refused"
                 let cause = line.map { " by line \($0) (\(rule?.method ?? ""))" } ?? ""
                 remarks.append(
-                    "a client from \(client.host) is \(verdict)\(cause) if it connects through the proxy "
-                        + "of \(member), a member without data")
+                    "on \(member), which has a proxy but no Postgres, the result differs. There, a "
+                        + "client from \(client.host) is \(verdict)\(cause)")
             }
         }
         return remarks

@@ -9,8 +9,8 @@ extension PostgresInstance {
             let generated = try Files.readText(AccessRules.hbaFile(self))
             if let failure = AccessRules.failure(in: generated) {
                 let remedy =
-                    "correct the rules with `matriarch access set`, or fix the cause on this machine and "
-                    + "restart the member"
+                    "correct the rules with `matriarch access set`, or fix the cause on this machine "
+                    + "and restart Postgres"
                 findings.append(Finding(.alarm, "access", failure, remedy: remedy))
             }
             let rules = try HBARule.all(in: generated)
@@ -49,7 +49,8 @@ extension PostgresInstance {
             }
             return Finding(
                 .warning, "access", "in line \(line) of the access rules, \(problem)",
-                remedy: "correct the name in DNS or /etc/hosts, or write the host's address")
+                remedy: "correct the name in DNS or /etc/hosts, or replace the name in the rule with the "
+                    + "host's IP address")
         }
     }
 

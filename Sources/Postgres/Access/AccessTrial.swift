@@ -90,9 +90,10 @@ extension PostgresInstance {
         {
             AccessError(
                 line: $0.line.number,
-                "this \($0.method) rule for a loopback address does not apply on members without data "
-                    + "(\(members.joined(separator: ", "))). For local clients on those members, add a "
-                    + "line with a password method, or a line for the member's own address")
+                "this \($0.method) rule for a loopback address does not apply on members that have a "
+                    + "proxy but no Postgres (\(members.joined(separator: ", "))). To admit local clients "
+                    + "there, add a line with a password method. To admit them without a password, add a "
+                    + "line for the member's own address")
         }
     }
 

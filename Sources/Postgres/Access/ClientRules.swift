@@ -48,8 +48,9 @@ package struct ClientRules {
         if rule.line.fields.joined().contains(where: { $0.file != nil }) { return unread }
         if let hidden = rule.options.first(where: { $0.setting == AccessWord.mask }) {
             return
-                "the value of \(hidden.name) is masked, so it is not the real value. To get the rules with "
-                + "the real value, run `matriarch access show` as root"
+                "this line can't be used, because the secret in \(hidden.name) is masked with "
+                + "asterisks. To get the rules with the real secret, run `matriarch access show` as "
+                + "root"
         }
         if let name = rule.hostName, name.hasPrefix(".") {
             return

@@ -43,8 +43,9 @@ package struct LoopbackClasses {
         }
         guard size > Self.mostBytes else { return }
         Log.error(
-            "on some members that run only a proxy, local clients are refused. The access rules must be "
-                + "repeated in pg_hba.conf for each such member, and there are too many rules"
+            "local clients are refused on some members that have a proxy but no Postgres. The agent "
+                + "generates pg_hba.conf lines for each such member, and these lines exceed the size "
+                + "limit. Use fewer access rules"
         )
     }
 

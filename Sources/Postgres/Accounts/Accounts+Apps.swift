@@ -66,8 +66,9 @@ extension Accounts {
             throw PostgresError.refused(
                 doing,
                 owner == name
-                    ? "the app is attached already; to give the app a new password, run `matriarch "
-                        + "detach` first"
+                    ? "the app is attached already, so its role and database exist. For a new "
+                        + "password, run `matriarch detach`, which keeps the data, and then attach the "
+                        + "app again"
                     : "a role of that name already exists, without a database of its own: choose another "
                         + "name, or remove the role with `matriarch user drop`"
             )
@@ -95,13 +96,15 @@ extension Accounts {
         }
         guard try findOwner(ofDatabase: name) == name else {
             throw PostgresError.refused(
-                doing, "the app is not attached: a role of that name exists, but has no database of its own")
+                doing,
+                "the app is not attached, so there is nothing to detach. The role \(name) "
+                    + "exists, but does not own a database named \(name)")
         }
         if try findRole(detached, doing) != nil {
             throw PostgresError.refused(
                 doing,
-                "the app's role would be renamed to \(detached), but a role of that name already "
-                    + "exists: drop or rename that role")
+                "detaching renames the app's role to \(detached), but that name is taken. First drop "
+                    + "or rename the existing role \(detached)")
         }
         let newName = try Identifier.quoted(detached)
         try shutOut(role)

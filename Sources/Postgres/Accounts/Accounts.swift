@@ -280,7 +280,10 @@ public struct Accounts {
         guard let row = rows.first, let oid = row[0] else { return nil }
         if row[2] == "t" || neededRoles.contains(name) {
             throw PostgresError.refused(
-                doing, "the cluster needs that role, or you are logged in as that role")
+                doing,
+                "the role \(name) is protected. If this command logs in as \(name), set PGUSER "
+                    + "to another superuser. Otherwise the cluster needs that role, and it must stay "
+                    + "as it is")
         }
         return Role(oid: oid, quoted: quoted, canLogin: row[1] == "t", isSuperuser: row[3] == "t")
     }

@@ -86,7 +86,10 @@ extension CollationRecord {
         }
         do { self = try JSONDecoder().decode(Self.self, from: Data(text.utf8)) } catch {
             throw .refused(
-                "reading \(setting.name)", "the setting \(setting.name) of the agent's role is invalid")
+                "reading \(setting.name)",
+                "changes of collations can't be detected, because the agent's record of them is "
+                    + "unreadable. The record is stored in the role setting \(setting.name) (see "
+                    + "pg_db_role_setting)")
         }
     }
 

@@ -22,7 +22,7 @@ package struct KeptSettings {
         let lines =
             [
                 SettingLine(
-                    comment: "Written by matriarch adopt. The agent uses these in place of its own values.")
+                    comment: "Written by matriarch adopt. These settings override the agent's defaults.")
             ]
             + values.sorted { $0.key < $1.key }.map { SettingLine($0.key, $0.value) }
         try Files.replaceDurably(instance.data(Self.fileName), SettingLine.text(of: lines))

@@ -75,8 +75,8 @@ struct DamageSearch {
             (ofFailures, restsUntil) = (nil, BootClock.now() + began.elapsed * Self.restsForEach)
             if pages.isEmpty {
                 Log.warning(
-                    "Postgres has counted a checksum failure, but a later scan found no damaged "
-                        + "page on disk")
+                    "a scan found no damaged page on disk, although Postgres counted a checksum "
+                        + "failure earlier. If this happens again, check this machine's disk and memory")
             }
         }
         if ofClone?.isDone == true { (ofClone, record.isCloneUnchecked) = (nil, false) }

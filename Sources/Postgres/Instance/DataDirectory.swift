@@ -22,8 +22,8 @@ package enum DataDirectory {
         guard Files.isMountPoint(directory) else { return }
         throw PostgresError.refused(
             "data_directory = '\(directory)' is a mount point, so a clone could not replace the directory",
-            "if the member has data, stop matriarchd and move the files into a subdirectory of the mount "
-                + "point. With or without data, set data_directory to a subdirectory")
+            "use a subdirectory of the mount point. First stop matriarchd. Then move any existing "
+                + "data into the subdirectory, and set data_directory to it")
     }
 
     /// The major version that created the data directory.
@@ -77,7 +77,8 @@ package enum DataDirectory {
         if Files.exists(instance.tornMarker) {
             throw PostgresError.refused(
                 instance.dataDirectory,
-                "a rewind of this directory was interrupted: the member must be cloned again")
+                "this directory is unusable, because a rewind was interrupted. A running agent "
+                    + "clones the member again automatically")
         }
         if try UpgradeFiles(instance: instance).record()?.stage.step.barsOldData == true {
             throw PostgresError.refused(

@@ -55,8 +55,9 @@ extension PostgresInstance {
             let least = PostgresVersion(major: major).firstMinorThatWaits, minor < least
         else { return nil }
         return Failure(
-            "synchronous_mode is not safe with PostgreSQL \(major).\(minor), which can acknowledge writes "
-                + "during startup that no standby has received. This is fixed in \(major).\(least)"
+            "synchronous_mode is not safe with PostgreSQL \(major).\(minor). During startup, that "
+                + "version can acknowledge writes that no standby has received. This is fixed in "
+                + "\(major).\(least)"
         )
     }
 

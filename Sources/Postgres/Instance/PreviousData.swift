@@ -84,7 +84,9 @@ struct PreviousData {
             try Files.replaceLink(link, to: target + suffix)
         }
         try Files.renameDurably(directory, to: directory + suffix)
-        Log.notice("the old data that was kept in \(directory) was moved to \(directory + suffix)")
+        Log.notice(
+            "\(directory), which holds data from before an earlier clone or upgrade, was renamed to "
+                + "\(directory + suffix) to free the name. Remove it when you no longer need that data")
     }
 
     /// Kept data is only set aside.

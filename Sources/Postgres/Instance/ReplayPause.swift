@@ -36,7 +36,9 @@ package struct ReplayPause {
             if try session.query("select pg_is_wal_replay_paused()", until: deadline).value != "t" {
                 guard isMarked, Files.target(of: instance.pauseMarker) != name else { return try forget() }
                 _ = try session.query("select pg_wal_replay_pause()", until: deadline)
-                Log.notice("WAL replay was paused before Postgres started, and is paused again")
+                Log.notice(
+                    "the agent has paused WAL replay, because replay was paused before Postgres "
+                        + "restarted. To resume replay, run: select pg_wal_replay_resume()")
             }
             try Files.replaceLink(instance.pauseMarker, to: name)
         }

@@ -129,8 +129,8 @@ public final class PostgresExecutor {
         }
         do { try archive.thread.submit(work, then: {}) } catch {
             Log.info(
-                "this member could not start archiving its remaining WAL files, and leaves them for the "
-                    + "primary to archive",
+                "this former primary could not start archiving its remaining WAL files. The new "
+                    + "primary archives its own copies, and reports any gap in the archive",
                 [("reason", error.description)])
         }
     }

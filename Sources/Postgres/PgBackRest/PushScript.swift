@@ -96,10 +96,10 @@ package struct PushScript {
         var advice = ""
         if said.contains("different checksum") {
             advice =
-                "; another Postgres archives this timeline to the same repository. If that server is at "
-                + "your other site, first run `matriarch cluster demote` at the site whose writes you "
-                + "give up. If it is not, first stop that server. In both cases, then run `matriarch "
-                + "switchover` at the site whose writes you keep"
+                "; another Postgres archives this timeline to the same repository. First stop that "
+                + "server or, if it is your other site, run `matriarch cluster demote` at the site "
+                + "whose writes you give up. Then start a new timeline with `matriarch switchover` at "
+                + "the site whose writes you keep"
         } else if said.contains("FileMissingError"), said.contains("archive.info") {
             advice = PgBackRest.adviceOnEmptiness
         }

@@ -119,7 +119,8 @@ extension BackupError {
             ("Read-only file system", "the file system is read-only"),
             (
                 "Permission denied",
-                "the agent's user must own the directory, and have the same uid on all members"
+                "the agent's user must own the directory of the repository. That user's uid must be "
+                    + "the same on all members"
             ),
         ]
         guard let cause = causes.first(where: { description.contains($0.0) }) else { return self }

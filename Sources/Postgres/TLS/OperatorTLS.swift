@@ -91,7 +91,7 @@ package struct OperatorTLS {
         case nil: return pair
         case .outOfDate(let reason):
             guard isNew else { return pair }
-            throw Failure("\(certificate) \(reason): clients that verify the certificate could not connect")
+            throw Failure("\(certificate) \(reason). Clients that verify certificates would reject it")
         case .certificate(let reason):
             throw Failure("\(certificate) contains no usable certificate in PEM form: \(reason)")
         case .key:

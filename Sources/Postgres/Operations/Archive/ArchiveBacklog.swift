@@ -48,7 +48,9 @@ struct ArchiveBacklog {
         }
         var parts: [String] = []
         if !missing.isEmpty {
-            parts.append("the archive may have a gap, because no member has \(list(missing))")
+            parts.append(
+                "a restore may stop early at a gap in the archive, because no member has "
+                    + "\(list(missing))")
         }
         if !differing.isEmpty {
             parts.append(

@@ -36,7 +36,8 @@ struct LeftoverWAL {
             }
         } catch {
             Log.info(
-                "this member leaves its unarchived WAL files for the primary to archive",
+                "this former primary could not archive its remaining WAL files. The new primary "
+                    + "archives its own copies, and reports any gap in the archive",
                 [("reason", "\(error)")])
         }
     }

@@ -31,8 +31,8 @@ struct BaseBackup {
             let bytes = try Files.listIfPresent(wal).reduce(0) { $0 + (Files.size(of: "\(wal)/\($1)") ?? 0) }
             context.verified.note(cloneWAL: bytes)
             context.note(
-                "the disk became full during the clone. The next attempt will reserve \(bytes.byteSize) for "
-                    + "WAL, the amount that arrived during this attempt"
+                "the clone failed because the disk became full. It had received \(bytes.byteSize) of "
+                    + "WAL, so the next attempt will require that much extra free space"
             )
             throw error
         }
@@ -49,8 +49,8 @@ struct BaseBackup {
         }
         guard context.instance.version.has(.backupTargets) else { return }
         context.note(
-            "\(plan.source.member) is verifying its page checksums before this member's old data is removed "
-                + "to make room for the clone"
+            "this member's old data must be removed to make room for the clone. It is removed only "
+                + "if the data on \(plan.source.member) passes a checksum test, which is running now"
         )
         // Without WAL the source would wait for its archive, which may be what has filled the disks.
         try run(["--target=blackhole", "-X", "fetch", "--no-manifest"], needsWAL: false)

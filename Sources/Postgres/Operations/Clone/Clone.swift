@@ -151,9 +151,9 @@ struct Clone {
         let fetched = try LinkedSettings(source: session, backup: instance.unfinishedDirectory).fetch()
         guard areLinks, !fetched.isEmpty, DataDirectory.isAbsent(instance) else { return }
         context.note(
-            "these files are symbolic links on \(plan.source.member), but were cloned as plain copies, "
-                + "which are not updated. Create the same links on this member: "
-                + "\(fetched.joined(separator: ", "))")
+            "some configuration files are symbolic links on \(plan.source.member), but plain copies "
+                + "on this member. The copies will miss later changes to the links' targets. Create the "
+                + "same links on this member: \(fetched.joined(separator: ", "))")
     }
 
     /// A base backup has the permissions of its source, and backup tools here may read as the group.
@@ -224,8 +224,9 @@ struct Clone {
             return true
         } catch {
             context.note(
-                "this member's diverged WAL, which the primary does not have, could not be saved before the "
-                    + "clone: \(error)")
+                "the clone continues, and the old data directory will be kept if there is room. This "
+                    + "member's diverged WAL (writes that the primary does not have) could not be saved "
+                    + "separately: \(error)")
             return false
         }
     }

@@ -42,8 +42,9 @@ struct Configure {
             do { try ReadOnlyMode(context: context, session: session).reconcile(configuration) } catch {
                 // Reads and failovers must not wait for a lock on the operator's role.
                 context.note(
-                    "the read-only mode for a nearly full disk (disk_read_only_at) could not be updated for "
-                        + "all roles and sessions: \(error)")
+                    "some roles or sessions may wrongly be read-only, or wrongly be writable. The "
+                        + "agent could not finish switching the read-only mode for a nearly full disk "
+                        + "(disk_read_only_at): \(error)")
             }
             return .secured(at: lsn)
         }

@@ -25,8 +25,8 @@ struct Roles {
                 credentials.adminRole, attributes(of: credentials, session), superuser: true, session)
         {
             context.note(
-                "the role \(credentials.adminRole) was changed by hand. The agent has repaired the role, "
-                    + "which may log in as a superuser again"
+                "the agent has repaired its role \(credentials.adminRole), which was changed by "
+                    + "hand. The agent can log in as a superuser again"
             )
             session = try context.openSession()
         }
@@ -36,8 +36,9 @@ struct Roles {
         try session.resumeLogging(until: context.deadline)
         do { return try AgentDatabase(instance: instance).leave(session) } catch {
             Log.warning(
-                "the agent could not move its own session to another database, and stays connected to "
-                    + "\(session.database)",
+                "the agent stays connected to the database \(session.database), so that database may "
+                    + "be impossible to drop or rename for now. The agent could not switch to a database "
+                    + "of its own",
                 [("error", "\(error)")])
             return session
         }
@@ -61,8 +62,8 @@ struct Roles {
             try grantRewind(session, role)
         } catch {
             context.note(
-                "the role \(role) could not be granted the privileges for pg_rewind. To become a standby "
-                    + "cluster, the former source cluster will need a full clone. Cause: \(error)")
+                "if the old site later rejoins as a standby cluster, it will need a full clone. The "
+                    + "role \(role) could not be granted the privileges for pg_rewind: \(error)")
         }
     }
 

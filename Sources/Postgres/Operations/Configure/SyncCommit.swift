@@ -341,8 +341,8 @@ struct SyncCommit {
         }
         if !old.isEmpty {
             context.note(
-                "terminated \(old.count) statements whose writes could be lost in a failover: they began "
-                    + "before synchronous_commit was on"
+                "terminated \(old.count) running statements, so that they can't acknowledge writes "
+                    + "that a failover could lose. They began before synchronous_commit was on"
             )
             for statement in old {
                 _ = try session.query(SynchronousSettings.endStatement, statement, until: context.deadline)

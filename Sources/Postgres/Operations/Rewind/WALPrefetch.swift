@@ -31,7 +31,8 @@ struct WALPrefetch: Sendable {
 
     private static func log(_ error: any Error) {
         Log.info(
-            "WAL can't be fetched during the rewind, so it is fetched afterwards", [("error", "\(error)")])
+            "this member may take longer to catch up after the rewind, because the primary's new WAL "
+                + "could not be fetched in advance. No action is needed", [("error", "\(error)")])
     }
 
     private func run(until stop: Cancellation) throws {

@@ -51,7 +51,9 @@ struct FetchSlots {
             let slot = try SlotState(try file(path, session, limit: 4096) ?? [], from: path)
             guard slot.isLogical, slot.name == name else {
                 throw PostgresError.refused(
-                    "reading \(path)", "the state file belongs to a different replication slot")
+                    "reading \(path)",
+                    "the logical slot \(name) can't be copied from the primary, because this "
+                        + "file describes another slot")
             }
             let snapshot = try file(
                 "pg_logical/snapshots/\(SlotFiles.snapshotName(slot.restart))", session,

@@ -37,8 +37,9 @@ struct SlotSettings {
             }
             if let (requested, value) = change, standbys != nil {
                 context.note(
-                    "\(Self.standbySlots) is set to '\(requested)', but the agent has changed it to "
-                        + "'\(value)' on this primary")
+                    "this primary uses \(Self.standbySlots) = '\(value)' instead of your value "
+                        + "'\(requested)'. The agent adapts the list so that logical replication does not "
+                        + "wait for a missing slot or standby")
             }
         } catch { failure = "the settings for replication slots cannot be updated: \(error)" }
         context.note(failure, ifNewAbout: "slot settings")

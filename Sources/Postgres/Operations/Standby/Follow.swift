@@ -22,8 +22,8 @@ struct Follow {
         let removed = try context.wal.removeHistories { $0 > upstream.timeline }
         if !removed.isEmpty {
             context.note(
-                "removed history files newer than timeline \(upstream.timeline), which is the upstream "
-                    + "server's timeline")
+                "removed the history files of timelines after \(upstream.timeline) from the local "
+                    + "pg_wal, so that this standby follows the upstream server's timeline")
         }
         let before = try? Files.readText(context.gate.serviceFile)
         // Clients of a new primary wait while its standbys make the first segment of its timeline.
@@ -69,7 +69,8 @@ struct Follow {
         guard streams() else {
             throw PostgresError(
                 .timedOut, "streaming from \(upstream.member)",
-                "the upstream server still expects an earlier replication password")
+                "the upstream server still expects the previous replication password, because the "
+                    + "password change has not reached it yet. The agent will try again")
         }
     }
 
@@ -130,8 +131,8 @@ struct Follow {
         }
         if goesOn(after: end, in: context) { return }
         context.note(
-            "removing the partial record at the end of the WAL (\(end)): the rest of the record was "
-                + "lost with the primary"
+            "removing the partial record at the end of the WAL (\(end)). The old primary never sent "
+                + "the rest, so the record can't be replayed. All complete records are kept"
         )
         try Shutdown(context: context).stop(Shutdown.restartTimeout)
         try begun.cut()

@@ -65,8 +65,10 @@ struct Promote {
         guard try Files.readText(context.settings.file).contains(ManagedSettings.placeholderName) else {
             throw PostgresError.refused(
                 doing,
-                "promotion is not safe, because the first commits might not wait for a standby: "
-                    + "synchronous_standby_names does not have the agent's placeholder value"
+                "the promotion was refused, because the first commits might not wait for a standby. "
+                    + "The agent's setting synchronous_standby_names = "
+                    + "'\(ManagedSettings.placeholderSyncStandbys)' is missing from "
+                    + "\(context.settings.file)"
             )
         }
         let postmaster = try RunningStandby(context: context).standbyPostmaster(doing)
@@ -94,9 +96,10 @@ struct Promote {
         guard syncStandbys == ManagedSettings.placeholderSyncStandbys else {
             throw PostgresError.refused(
                 doing,
-                "promotion is not safe, because the first commits might not wait for a standby: "
-                    + "synchronous_standby_names is '\(syncStandbys ?? "")', not the agent's placeholder "
-                    + "value"
+                "the promotion was refused, because the first commits might not wait for a standby. "
+                    + "synchronous_standby_names is '\(syncStandbys ?? "")', but the agent had set it to "
+                    + "'\(ManagedSettings.placeholderSyncStandbys)'. Remove any setting that overrides the "
+                    + "agent's value"
             )
         }
     }

@@ -62,8 +62,8 @@ private struct FileInspection {
             || Files.isMountPoint(base)
         {
             warn(
-                "\(base) is on a separate disk, but a rewind or a clone needs space for a copy of that "
-                    + "directory in \(parent)",
+                "a rewind or a clone may fill the disk of \(parent). It would copy \(base) to that "
+                    + "disk, although that directory is now on a separate disk",
                 "put the whole data directory on that disk, or use a tablespace")
         }
         // The search for unreadable files reports a failure here.
@@ -129,9 +129,9 @@ private struct FileInspection {
             (
                 "a rewind or a clone would fail: \(path) is in a directory of Postgres, but is not a "
                     + "regular file that \(OwnUser.name) can read and write",
-                "do not move the file away unless you are sure that PostgreSQL does not need it. If it is a "
-                    + "symbolic link, stop the member, then replace the link with its target file. If it is "
-                    + "not a link: chown \(OwnUser.name) \(path); chmod u+rw \(path)"
+                "if it is a symbolic link, stop matriarchd and Postgres, then replace the link with "
+                    + "its target file. Otherwise run: chown \(OwnUser.name) \(path); chmod u+rw \(path). "
+                    + "Move the file away only if you are sure that PostgreSQL does not need it"
             )
         }
     }

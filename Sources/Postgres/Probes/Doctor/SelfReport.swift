@@ -32,9 +32,9 @@ struct HealthQuestion {
 
     /// An SQL expression over the column `gid`. Only the transaction manager knows the right outcome.
     static let preparedRemedy = """
-        format('let its transaction manager finish it. If that is impossible, find out whether the other '
-            || 'participants committed or rolled back, and do the same '
-               || 'in its database on the primary: commit prepared %L, or rollback prepared %1$L', gid)
+        format('let the transaction manager finish the transaction. If it cannot, find out whether the '
+            || 'other participants committed or rolled back. Then do the same on the primary, '
+               || 'in the database of the transaction: commit prepared %L, or rollback prepared %1$L', gid)
         """
 
     private static let prepared = HealthQuestion(

@@ -58,7 +58,8 @@ struct ChecksumCheck {
         if let reason = reason(record, databases ?? [:], at: instance) {
             let kept =
                 PreviousData(instance: instance).isKept
-                ? "; \(instance.previousDirectory) keeps the data from before the last clone" : ""
+                ? ". If you need the data from before the last clone, it is in the directory "
+                    + "\(instance.previousDirectory)" : ""
             let remedy =
                 "first check the disk of \(plan.own.member), and make sure that an undamaged member is the "
                 + "primary. Then run `matriarch reinit \(plan.own.member)`"

@@ -67,7 +67,9 @@ struct DutyCheck {
         }
         report.conclude(
             rank == .first ? .archive : .secondArchive,
-            failure: failure.map { "as primary, this member could not archive WAL to \(place): \($0)" },
+            failure: failure.map {
+                "if this member were the primary, it would fail to archive WAL to \(place): \($0)"
+            },
             remedy: "make sure that \(member) has pgBackRest installed and can access the repository",
             otherwise: "pgBackRest finds the cluster's archive in \(place)")
     }
@@ -99,7 +101,7 @@ struct DutyCheck {
         }
         report.faults.append(
             ReadinessFault(
-                .archive, "as primary, this member could not archive WAL: \(failure)",
+                .archive, "if this member were the primary, it would fail to archive WAL: \(failure)",
                 remedy: "install the missing program or library on \(member)"))
     }
 
@@ -122,8 +124,8 @@ struct DutyCheck {
                 "correct the setting or install the plugin on \(member); a changed setting needs a "
                 + "restart of Postgres",
             otherwise:
-                "max_replication_slots allows the \(duties.slotCount) slots that a primary needs, and their "
-                + "output plugins can be loaded")
+                "max_replication_slots is high enough for \(duties.slotCount) slots, and the output "
+                + "plugins of all logical slots can be loaded")
     }
 
     /// It does not log in, which the publisher would have to log and count.

@@ -53,7 +53,9 @@ struct LibraryCheck {
             break
         }
         let seen = databases.count { visits[$0] != nil }
-        let text = "new sessions can load their libraries in \(seen) of \(databases.count) databases"
+        let text =
+            "the shared libraries that sessions need can be loaded in all databases checked so far "
+            + "(\(seen) of \(databases.count))"
         if faults.isEmpty, let other = databases.first(where: { visits[$0] == nil }) {
             return report.unproven.append(
                 (.libraries, "\(text); not checked in the other databases, such as \(other)"))
