@@ -37,7 +37,7 @@ extension BadInput {
             let done = try node.command("adopt", old, "--json")
             #expect(done.status == 0, "\(done.error)")
             #expect(done.output.contains("\"verdict\":\"accepted\""), "\(done.output)")
-            #expect(done.output.contains("becomes the cluster's access rules"), "\(done.output)")
+            #expect(done.output.contains("the whole cluster will use the rules in"), "\(done.output)")
             #expect(!Files.exists(old))
             try node.start()
             try cluster.until(cluster.isWhole, within: LoneNode.timeout)
@@ -46,7 +46,7 @@ extension BadInput {
             #expect(try node.view().timeline == 2)
             let again = try node.command("adopt", node.dataDirectory)
             #expect(
-                again.status == 1 && again.error.contains("matriarchd has run here"), "\(again.error)")
+                again.status == 1 && again.error.contains("matriarchd is running"), "\(again.error)")
 
             try spare.start()
             try cluster.until(.whole([node.name, spare.name]), within: LoneNode.timeout)

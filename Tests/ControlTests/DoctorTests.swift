@@ -166,8 +166,8 @@ import Testing
         let finding = report.findings.first { $0.subject == "settings" }
         #expect(finding?.text.hasPrefix("primary_region = 'ams' on pg1, pg3 has no effect") == true)
         #expect(
-            finding?.remedy == "matriarch region move ams, or set primary_region = 'scl' on those "
-                + "members")
+            finding?.remedy == "to keep the current primary region, set primary_region = 'scl' on those "
+                + "members. To move the primary to ams instead, run `matriarch region move ams`")
         let status = StatusView(report: report, screen: Screen(hasColours: false, width: nil)).lines
         let text = status.joined(separator: " ")
         #expect(text.contains("primary_region = 'ams' on pg1, pg3 has no effect"))

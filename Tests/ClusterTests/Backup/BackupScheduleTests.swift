@@ -24,7 +24,7 @@ extension RealPostgres {
                 #expect(told.contains("is complete: incr"), "\(told)")
                 #expect(try BackupList(on: standby).backups.map(\.type) == ["full", "incr"])
                 let text = try standby.order("backup", "list").output
-                for part in ["UTC", "Can be restored from", "Next backup: diff"] {
+                for part in ["UTC", "Can be restored to", "Next backup: diff"] {
                     #expect(text.contains(part))
                 }
                 let findings = try standby.command("doctor", "--json").output

@@ -58,7 +58,7 @@ extension RealPostgres {
             let before = try #require(Int(try stage.sql(Self.count)))
             let late = try outage(segments: 70)
             try primary.order("backup", "create", within: .seconds(180))
-            try stage.expectRefusal(["--to-time", late, "--from", "first"], saying: "can't be restored")
+            try stage.expectRefusal(["--to-time", late, "--from", "first"], saying: "is not possible")
             try stage.withCopy(on: primary, ["--to-time", late]) { copy, _ in
                 let found = try copy.value(Self.count)
                 #expect(found == "\(before + 1)")

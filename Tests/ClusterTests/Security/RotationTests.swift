@@ -218,7 +218,7 @@ extension RealPostgres {
             ])
             try node.start()
             try cluster.until(.writable, within: Arena.timeout)
-            #expect(try node.order("secret", "rotate").output.contains("This node has no cluster secret"))
+            #expect(try node.order("secret", "rotate").output.contains("No cluster secret was rotated"))
             let piped = ["sh", "-c", #"echo "fröm a: pipe" | "$@""#, "sh", cluster.programs["matriarch"]]
             let outcome = try node.run(piped + ["password", "rotate", "operator", "--password-file", "-"])
             var endpoint = node.entrance

@@ -81,7 +81,7 @@ extension RealPostgres {
             var told = [try stage.configure(["--option-file", file])]
             #expect(told[0].contains("compress-level=1") && told[0].contains("repo1-azure-key"))
             let refusals = [
-                ("archive-push-queue-max=1GB", "no WAL may be dropped"), ("repo2-retention-full=1", "--keep"),
+                ("archive-push-queue-max=1GB", "to prevent gaps"), ("repo2-retention-full=1", "--keep"),
                 ("retention-archive=1", "--keep"),
                 ("repo1-azure-key=x", "--option-file"), ("compress-type", "KEY=VALUE"),
             ]

@@ -38,7 +38,7 @@ extension RealPostgres {
             let list = try node.order("backup", "list").output
             #expect(list.contains("Can be restored") && !list.contains("no backup yet"), "\(list)")
             try expect("a", from: ["--to-time", old], stage)
-            try stage.expectRefusal(["--latest"], saying: "--major \(ChosenPostgres.major), any time from")
+            try stage.expectRefusal(["--latest"], saying: "restore --major \(ChosenPostgres.major)`")
             try node.order("backup", "create")
             try stage.sql("insert into notes values ('b')")
             let (new, reserve) = (try stage.now(), try cluster.reserve())

@@ -50,7 +50,7 @@ extension RealPostgres {
                     Condition("it is away") { $0.member(away.name)?.reachable == false },
                     seenBy: cluster.others(than: away))
                 let before = Moment.current
-                #expect(try cluster.primary().upgrade().contains("\(away.name) is not waited for"))
+                #expect(try cluster.primary().upgrade().contains("will not wait for \(away.name)"))
                 try cluster.primary().order("upgrade", "finish")
                 try away.returnPower()
                 try expectContent(on: NewPostgres.major)
@@ -148,7 +148,7 @@ extension RealPostgres {
                 try olds.map { try $0.shell("stat -c %i \($0.node.dataDirectory)/\(file)") }
             }
             let before = try inodes()
-            #expect(try olds[0].node.upgrade().contains("\(olds[2].node.name) is not waited for"))
+            #expect(try olds[0].node.upgrade().contains("will not wait for \(olds[2].node.name)"))
             try cluster.until("all have the new version", within: Arena.timeout) {
                 olds.allSatisfy { $0.node.dataVersion == NewPostgres.major }
             }

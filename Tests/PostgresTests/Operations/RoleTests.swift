@@ -101,7 +101,7 @@ import Testing
                     #expect(try b.postgres.openSession(until: deadline).user == "The boss")
                     try b.perform(.configure(b.configuration(asPrimary: false)))
                     #expect(
-                        try a.notes(of: [.tendSlots(SlotCare([]))]).joined().contains("may log in as"))
+                        try a.notes(of: [.tendSlots(SlotCare([]))]).joined().contains("can log in as"))
                     waitUntil("the standby takes the role") { (try? b.open()) != nil }
                 }
                 #expect(try files.map { try Files.readText($0) } == before)
