@@ -39,10 +39,8 @@ extension Node {
             look.shutdownTime.map { ["the received WAL ends with the source cluster's shutdown at \($0)"] }
             ?? []
         guard force || losses.isEmpty else {
-            let remedy = Node.remedyForLoss(look)
-            return .refused(
-                (shutdown + losses).joined(separator: "; ") + ". \(remedy). "
-                    + "Alternatively, accept the risk with --force")
+            let (facts, remedy) = ((shutdown + losses).joined(separator: "; "), Node.remedyForLoss(look))
+            return .refused("\(facts). \(remedy). Alternatively, accept the risk with --force")
         }
         let steps = [
             "this cluster stops following the source cluster at WAL position \(end). "
@@ -61,11 +59,10 @@ extension Node {
         if document.durability.mode == .automatic, mayBeginInQuorum(document) {
             next.durability.mode = .quorum
         }
-        let told =
-            [
-                "this cluster is being promoted at an operator's request: it stops following the "
-                    + "source cluster at WAL position \(end)"
-            ] + shutdown + losses
+        let news =
+            "this cluster is being promoted at an operator's request: it stops following the "
+            + "source cluster at WAL position \(end)"
+        let told = [news] + shutdown + losses
         record(.clusterPromoted, losses.isEmpty ? .notice : .warning, told.joined(separator: "; "))
         drive(.propose(next))
         return CommandAnswer(verdict: .accepted, content: lines)

@@ -188,12 +188,7 @@ struct RestoreCommand: Subcommand {
         }
         let plan = chosen.plan
         if let why = chosen.catalog.noteFailure, request.repository != nil {
-            Transcript.complain(
-                "warning: the access rules (pg_hba.conf) come from the backup, and may be outdated. "
-                    + "Matriarch's own record in the repository can't be read (\(why)). The restore may "
-                    + "also follow a timeline that a restored copy of the cluster wrote. Before you use "
-                    + "the restored data, check that it is the original cluster's\n"
-            )
+            warnOfUnreadableRecord(why)
         }
         if let damage = plan.damage { Transcript.complain("warning: \(damage)\n") }
         // A new cluster has no clients yet, and may be the only way back.
@@ -226,6 +221,15 @@ struct RestoreCommand: Subcommand {
             }
         }
         succeed(receipt, lines: receipt.lines)
+    }
+
+    private func warnOfUnreadableRecord(_ why: String) {
+        Transcript.complain(
+            "warning: the access rules (pg_hba.conf) come from the backup, and may be outdated. "
+                + "Matriarch's own record in the repository can't be read (\(why)). The restore may "
+                + "also follow a timeline that a restored copy of the cluster wrote. Before you use "
+                + "the restored data, check that it is the original cluster's\n"
+        )
     }
 
     /// The cluster's `disk_read_only_at`, or without an agent this node's.
