@@ -19,7 +19,7 @@ struct RelayedSession: Sendable {
         let answer = send(RelayStep(.open))
         guard let answer, answer.state == .ticket else {
             let older =
-                "an agent did not answer. Check that matriarchd is running and up to date, first on "
+                "an agent gave no usable answer. Check that matriarchd is running and up to date, first on "
                 + "this node and then on the primary"
             let reason = answer.flatMap { $0.text.isEmpty ? nil : $0.text } ?? older
             throw PostgresError(.refused, "connecting through the agents", reason)

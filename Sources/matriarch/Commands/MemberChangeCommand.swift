@@ -27,7 +27,7 @@ struct MemberChangeCommand: Subcommand {
             "matriarch password rotate replication",
             "matriarch password rotate operator",
             "If `matriarch access show` lists LDAP or RADIUS passwords, change them on those servers "
-                + "too",
+                + "and in the rules",
         ]
     }
 

@@ -41,7 +41,7 @@ struct RotateCommand: Subcommand {
         let (status, progress) = try rotation.carryOut(new) { status, security in
             let waiting = status.reachable(among: security.withFormerSecret)
             return waiting.isEmpty
-                ? nil : "the new cluster secret is not yet in use on \(waiting.joined(separator: ", "))"
+                ? nil : "the new keys are not yet in use on \(waiting.joined(separator: ", "))"
         }
         return .secret(progress, status)
     }

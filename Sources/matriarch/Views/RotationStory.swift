@@ -52,7 +52,7 @@ struct RotationStory: Encodable {
             lines.append(
                 "warning: \(outdated) could not be updated with the new secret: \(progress.failure ?? "")")
             lines.append(
-                "The cluster keeps working, because the agents have their own copy of the new "
+                "The running agents do not need that file, because they keep their own copy of the new "
                     + "secret. Update that file before you copy it to a new member; `matriarch doctor` "
                     + "shows how"
             )

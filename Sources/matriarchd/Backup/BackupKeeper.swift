@@ -298,8 +298,8 @@ final class BackupKeeper {
                     "WAL is archived to only one of the two repositories: \(error)"
             case .failure(let error):
                 self.primaryState?.noteFailure =
-                    "a restore may use outdated access rules (pg_hba.conf). Existing backups stay "
-                    + "valid, but the current rules can't be saved in the repository: \(error)"
+                    "a restore may use outdated access rules (pg_hba.conf), because the current "
+                    + "rules can't be saved in the repository: \(error)"
                 self.primaryState?.noteAt = Self.seconds + Self.lookInterval
             }
         }

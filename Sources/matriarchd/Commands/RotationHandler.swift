@@ -54,8 +54,8 @@ final class RotationHandler {
     private static let derivedAuthority =
         "a rotation would stop replication, because replication_certificates derives its "
         + "certificates from the cluster secret. First set replication_certificates to 'offer' "
-        + "(certificates are optional) on every node. Then set it to 'off' on every node. Finally run "
-        + "`matriarch config set tls=on`, so that replication is encrypted again"
+        + "(certificates are optional) on every node. Then set it to 'off' on every node. Also run "
+        + "`matriarch config set tls=on`, so that replication still uses TLS"
 
     private func rotatePassword(_ call: ControlCall, _ document: ClusterDocument) {
         guard let role = call.arguments[.role].flatMap(RotatedRole.init) else {

@@ -122,7 +122,7 @@ final class GuardKeeper {
                 Log.warning(
                     "the guard still uses its old settings, such as those of the watchdog. To apply "
                         + "the new ones, run `systemctl restart matriarchd`, which also restarts Postgres "
-                        + "on this node"
+                        + "on this node. If this node is the primary, switch over first"
                 )
             }
             return takeWelcome(result)
@@ -153,8 +153,8 @@ final class GuardKeeper {
         guard isOld || sidecar.hasOtherSettings(process) else { return false }
         isRenewed = true
         Log.notice(
-            "restarting the guard, because its \(isOld ? "program" : "settings") changed. Postgres "
-                + "is not running on this node, so it is not affected"
+            "restarting the guard, because its \(isOld ? "program" : "settings") changed. This guard "
+                + "is not running Postgres"
         )
         opened.close()
         link = nil

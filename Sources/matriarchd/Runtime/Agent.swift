@@ -329,7 +329,7 @@ final class Agent {
     /// Sets the state aside for an operator, and replaces this process by one with a fresh state.
     private func startOver(_ data: DataState, _ origin: Belonging) {
         Log.warning(
-            "this node will rejoin the cluster automatically. Its Postgres data is checked, and "
+            "this node will try to rejoin the cluster automatically. Its Postgres data is checked, and "
                 + "rewound or cloned again if necessary. The agent is starting over with an empty cluster "
                 + "state; the old state files are kept as state.*.damaged"
         )

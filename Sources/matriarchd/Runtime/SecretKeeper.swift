@@ -111,7 +111,7 @@ final class SecretKeeper {
             (stored, obstacle, writeFailure, isBusy) = (written, reason, nil, false)
             if let reason {
                 onWarning?(
-                    "the existing members keep working, but the rotation could not update "
+                    "the running agent has the new secret, but the rotation could not update "
                         + "\(files.configured) (\(reason)). When you add a member, give it a copy of "
                         + "\(files.copy) instead"
                 )

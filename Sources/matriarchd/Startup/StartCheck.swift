@@ -118,8 +118,8 @@ extension Configuration {
         }
         guard state.member.name == nodeName else {
             throw StartError(
-                "\(name) belongs to node_name = '\(state.member.name)': a member can't be renamed, so set "
-                    + "node_name back to that value"
+                "\(name) belongs to node_name = '\(state.member.name)': a member can't be renamed. If this "
+                    + "node is that member, and not a copy of it, set node_name back to that value"
             )
         }
         return state
