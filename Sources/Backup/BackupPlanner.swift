@@ -114,8 +114,8 @@ extension BackupCatalog {
     public var failure: String? {
         if let openGap { return openGap.description }
         guard newest == nil, let last = backups.last else { return nil }
-        return "no backup can be restored: even the newest, \(last.label), is from a timeline that is not "
-            + "in the cluster's history. A new backup is needed"
+        return "no backup can be restored: the newest, \(last.label), is not on the cluster's timeline "
+            + "history. A new backup is needed"
     }
 
     /// Says that the newest backup has damaged pages, and what is left.

@@ -117,7 +117,7 @@ public struct BackupRun: Sendable {
             try session.checkpoint(isWanted: isWanted)
         } catch {
             throw BackupError(
-                "the backup needs a checkpoint after the promotion, but CHECKPOINT failed: \(error)")
+                "the backup needs a checkpoint after the promotion, but could not confirm one: \(error)")
         }
     }
 

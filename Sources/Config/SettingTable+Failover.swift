@@ -15,10 +15,11 @@ extension Setting {
             help: """
                 What happens to a primary that loses contact with a majority of the voters, and so cannot \
                 renew its lease (see lease_duration). With 'stop', Postgres is killed. With 'suspend', \
-                Postgres is paused for up to 20s. If the primary renews its lease in that time, Postgres \
-                continues and all sessions survive. If the time runs out or another member is promoted, \
-                Postgres is killed. 'suspend' requires synchronous replication and no watchdog_device; \
-                otherwise it acts like 'stop'. Clusters that were created before release 0.5 use 'stop'.
+                Postgres is paused for up to 20s. If the primary renews its lease in that time and no other \
+                member was promoted, Postgres continues and all sessions survive. If the time runs out or \
+                another member is promoted, Postgres is killed. 'suspend' requires synchronous replication \
+                and no watchdog_device; otherwise it acts like 'stop'. Clusters that were created before \
+                release 0.5 use 'stop'.
                 """),
         Setting(
             "heartbeat_interval", \.heartbeatInterval,
@@ -127,10 +128,10 @@ extension Setting {
             help: """
                 How long a member may be unreachable before it is removed automatically, together with its \
                 replication slots, as if by 'matriarch member remove'. The time starts again from zero \
-                whenever a new primary is elected. A member without a vote is always removed after this \
-                time. A voter is removed only if three reachable voters remain after the removal, and at \
-                least two of them are eligible for promotion. The cluster can then survive another failure. \
-                The cluster uses the value on the current primary, so set the same value on all members.
+                whenever a new primary is elected. No member is removed while the cluster is paused. A voter \
+                is removed only if the cluster can survive another failure afterwards: at least three \
+                reachable voters must remain, and two of them must be eligible for promotion. The cluster \
+                uses the value on the current primary, so set the same value on all members.
                 """),
         Setting(
             "hang_timeout", \.hangTimeout, .duration(.seconds(5)...(.seconds(3600))), in: .failover,

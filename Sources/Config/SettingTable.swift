@@ -154,9 +154,10 @@ extension Setting {
                 setting is a standby cluster. Its leader replicates from that primary until you run \
                 `matriarch cluster promote`. The leader uses the value in its own file, so set the same \
                 value on all members. After the promotion, the setting is no longer needed, and it is safer \
-                to remove it. Never add the setting to an existing ordinary cluster, because that can cause \
-                an outage. While any reachable data member has the setting, no primary can start, even in a \
-                failover. To make an existing cluster a standby cluster, use `matriarch cluster demote`.
+                to remove it. Adding the setting to an existing ordinary cluster does not make it a standby \
+                cluster, and can cause an outage: while any reachable data member has the setting, no \
+                primary can start, even in a failover. To make an existing cluster a standby cluster, use \
+                `matriarch cluster demote`.
                 """),
         Setting(
             "standby_source_password_file", \.standbySourcePasswordFile, SettingKind<String>.path.orUnset,
@@ -413,8 +414,8 @@ extension Setting {
                 A file (mode 0600) that contains the password of operator_role. The cluster takes the \
                 password from this file only when the cluster is created. Members that join later get the \
                 password from the cluster, and warn if their file differs. To change the password, use \
-                'matriarch password rotate'. You need not update this file afterwards. Instead of using a \
-                file, you can put the password in the environment variable OPERATOR_PASSWORD.
+                'matriarch password rotate', which does not update this file. Instead of using a file, you \
+                can put the password in the environment variable OPERATOR_PASSWORD.
                 """),
         Setting(
             "replication_password_file", \.replicationPasswordFile, SettingKind<String>.path.orUnset,
@@ -452,8 +453,7 @@ extension Setting {
                 How long hook_command may run before it is killed. Before a standby is promoted, the agent \
                 calls the hook with the argument 'before-promote' and waits for that call to finish. A slow \
                 hook can therefore delay a failover or switchover by up to this time. The promotion \
-                continues even if the hook fails or is killed. Calls of the hook with other arguments do not \
-                delay the promotion.
+                continues even if the hook fails or is killed.
                 """),
     ]
 }

@@ -38,8 +38,8 @@ public struct GapFilling: Sendable {
             try Files.removeTree(directory)
         } catch {
             Log.warning(
-                "one backup repository still has a gap in its WAL, because copying the missing files from "
-                    + "the other repository failed. To see what can be restored, run `matriarch backup list`",
+                "one backup repository may still have a gap in its WAL, because copying from the "
+                    + "other repository failed. To see what can be restored, run `matriarch backup list`",
                 [("error", "\(error)")])
         }
         if count > 0 {

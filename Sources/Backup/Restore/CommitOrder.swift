@@ -43,8 +43,8 @@ struct CommitOrder {
     var warning: String? {
         guard let further, let stop else { return nil }
         return
-            "some transactions from before the target, \(target), were not restored. The restore stopped "
-            + "early, at a transaction dated \(stop), because the clock of the server that wrote the WAL "
+            "some transactions dated before the target, \(target), were not restored. The restore stopped "
+            + "early, at a transaction dated \(stop), because a primary's clock "
             + "was wrong. To include the missing transactions, "
             + "restore again with --to-lsn \(beyond?.position ?? further)"
     }

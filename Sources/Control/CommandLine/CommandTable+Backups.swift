@@ -72,7 +72,7 @@ extension CommandTable {
                 CommandFlag(.dryRun, help: "test the repository and show what would be done"),
                 CommandFlag(
                     .yes,
-                    help: "proceed even if members are unreachable, and overwrite your archive_command"),
+                    help: "agree to skip unreachable members, and to replace your own archive_command"),
             ],
             place: .agent),
         CommandEntry(

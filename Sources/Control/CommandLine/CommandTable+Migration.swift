@@ -7,8 +7,8 @@ extension CommandTable {
                 stops that replication and promotes one member to primary.
 
                 Before you run this command, demote the source or shut it down cleanly. The command checks
-                that this cluster has all of the source's WAL, and that the source has stayed down or
-                read-only. It prints the time of the source's shutdown.
+                that this cluster has all of the source's WAL up to that shutdown, and that no host of the
+                source may still accept writes. It prints the time of the source's shutdown.
 
                 The command is refused if a check fails. It is also refused if this cluster's leader has
                 changed, restarted its agent or lost sight of the source since the shutdown. With --force, it

@@ -197,7 +197,8 @@ public enum CommandTable {
                 Never use this command during a network partition, when the other members may still be
                 running. That causes a split brain, in which the old primary may keep accepting writes until
                 it learns of the new one. The new primary never gets those writes. The old primary's agent
-                later saves their WAL in postgres.diverged, next to its data directory.
+                later tries to save up to 1 GB of their WAL next to its data directory, by default in
+                postgres.diverged.
                 """,
             flags: [
                 CommandFlag(.region, "REGION", help: "the new primary region (default: the current one)"),
@@ -214,10 +215,9 @@ public enum CommandTable {
                 synchronous standbys. Then they become the voters. Finally, a switchover makes one of them the
                 primary. The members of the former primary region continue as standbys.
 
-                If a process fails during the move, the cluster finishes or aborts the move by itself.
-                Repeating the command only shows the progress of the running move; it does not start a second
-                one. You can cancel the move with `matriarch failover --abort` as long as the old primary
-                still accepts writes.
+                If a process fails during the move, the cluster finishes or aborts the move by itself. While
+                the move is running, repeat the same command to continue watching its progress. You can cancel
+                the move with `matriarch failover --abort` as long as the old primary still accepts writes.
                 """,
             operand: CommandOperand(.region), flags: [target, dryRun, noWait], place: .leader),
     ]

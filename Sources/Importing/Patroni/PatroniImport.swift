@@ -184,7 +184,7 @@ struct PatroniImport {
         }
         guard !tags.isEmpty else {
             return result.remark(
-                .needless, "tags", "None of Patroni's tags is enabled, so no tag was imported.")
+                .needless, "tags", "No tag was imported.")
         }
         result.set("tags", tags.joined(separator: ", "), from: origin)
     }
@@ -246,15 +246,15 @@ struct PatroniImport {
                 result.remark(.attention, origin, "NOT imported: the value is not true, false or quorum.")
             } else {
                 let advice =
-                    ": a failover may lose commits. To prevent that, set 'auto' (needs at least "
-                    + "three members)"
+                    ": a failover may lose commits. With 'auto', a failover loses no commits once "
+                    + "the primary region has three data members"
                 result.set("synchronous_mode", "off", from: origin + " is off" + advice)
             }
             for (key, value) in [("synchronous_mode_strict", strict), ("synchronous_node_count", count)]
             where value != nil {
                 result.remark(
                     .needless, prefix + key,
-                    "This setting had no effect, because Patroni's synchronous_mode is not on.")
+                    "This setting has an effect only together with Patroni's synchronous_mode.")
             }
         }
         let key = "maximum_lag_on_failover"

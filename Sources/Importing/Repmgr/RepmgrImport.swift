@@ -65,8 +65,8 @@ struct RepmgrImport {
             result.setAddress(host, from: "the host of conninfo")
         } else {
             let text =
-                "This node's address was not imported, because conninfo does not name exactly one "
-                + "host. Set node_address yourself, and check proxy_port."
+                "This node's address was not imported, because no single host could be read from "
+                + "conninfo. Set node_address yourself, and check proxy_port."
             result.remark(.attention, "conninfo", text)
         }
         let port =
@@ -119,12 +119,12 @@ struct RepmgrImport {
             result.remark(
                 .attention, nil,
                 "This Postgres has no synchronous_standby_names. By default, Matriarch turns on "
-                    + "synchronous replication when the cluster has three or more members. To keep "
+                    + "synchronous replication once the primary region has three data members. To keep "
                     + "replication asynchronous, set synchronous_mode = 'off'.")
         case nil:
             result.remark(
                 .attention, nil,
-                "The import could NOT read postgresql.conf. Check synchronous_standby_names on the "
+                "Postgres' own settings were NOT read. Check synchronous_standby_names on the "
                     + "primary. If it is empty, set synchronous_mode = 'off' to stay asynchronous. If it "
                     + "is not empty, set synchronous_mode = 'quorum_strict', or your protection against "
                     + "data loss will be WEAKER than it is today.")
