@@ -9,7 +9,6 @@ public func invariant(
 ) {
     if !holds() {
         fatalError(
-            "internal error (please report it; restarting is "
-                + "safe): \(why())", file: file, line: line)
+            "internal error (please report it): \(why())", file: file, line: line)
     }
 }

@@ -62,9 +62,9 @@ public enum RefusalReason: Hashable, Sendable, CustomStringConvertible {
                 + "cluster, copy \(file) from \(node) to that node's cluster_secret_file. Then restart "
                 + "matriarchd on that node"
         case .ownSecretRetired:
-            "this node's cluster secret was rotated and is no longer valid. Copy the current secret "
-                + "to this node's cluster_secret_file, and restart matriarchd. The other node's log names "
-                + "the file that holds the current secret"
+            "that node says that this node's cluster secret was rotated and is no longer valid. Copy the "
+                + "current secret to this node's cluster_secret_file, and restart matriarchd. That node's "
+                + "log names the file that holds the current secret"
         case .proofRefused(let why):
             "that node rejected this node's credentials (\(why)); both nodes need the same cluster secret, "
                 + "or certificates from the same CA"

@@ -53,9 +53,8 @@ extension Node {
             let isPort = record.address == settings.member.address
             let places = [record, settings.member].map { isPort ? "port \($0.peerPort)" : $0.address }
             let text =
-                "the cluster knows it at its old address (\(places[0])). The change to its new "
-                + "address (\(places[1])) is normally accepted automatically, but is still "
-                + "pending"
+                "the cluster knows it at \(places[0]), but it is now at \(places[1]). "
+                + "The cluster has not accepted this change"
             return Reason(.temporary, text)
         }
         if rollback.isRolledBack { return "it was restored to an older state" }

@@ -226,8 +226,9 @@ extension Node {
                     + "this node. A primary among them keeps accepting writes as long as it reaches "
                     + "a majority of \(names(document.voters.all)), and then until its lease "
                     + "expires. First make sure that the cut-off members are switched off",
-                "a member that comes back rejoins as a new member. Its diverged WAL (up to "
-                    + "\(Divergence.keptBytes.byteSize)) is saved in <data_directory>.diverged/",
+                "a member that comes back rejoins as a new member. Writes that only it has are discarded. "
+                    + "At most \(Divergence.keptBytes.byteSize) of their WAL is saved in "
+                    + "<data_directory>.diverged/",
             ]
         }
         return lines

@@ -38,8 +38,8 @@ extension Rule {
         action: {
             .giveUp(
                 $0.cloningRecord,
-                "its disk is too full to replay WAL. A new clone of the primary will fit once the "
-                    + "old data is deleted")
+                "its disk is too full to replay WAL. The agent replaces its data with a new clone of "
+                    + "the primary, which fits on that disk")
         })
 
     static let weighClone = Rule(

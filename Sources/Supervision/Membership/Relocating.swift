@@ -78,8 +78,8 @@ extension Node {
         let unnamed = movedVoters.first { voter in !settings.seeds.contains { $0.host == voter.address } }
         guard let unnamed, !hasMoved else { return nil }
         return .init(
-            reason: "a voter has moved to \(unnamed.address), but the peers setting on \(me) does not list "
-                + "that address",
+            reason: "a voter seems to have moved to \(unnamed.address), but the peers setting on \(me) "
+                + "does not list that address",
             remedy: "first make sure that the machine at that address is the voter itself, not a clone of "
                 + "its machine. Then add the address to peers on \(me), and restart matriarchd on \(me)")
     }

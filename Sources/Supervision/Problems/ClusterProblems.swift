@@ -37,7 +37,7 @@ extension StatusReport {
             Problem.alarm(
                 .diskReadOnly, "applications' writes are refused (disk_read_only_at): \($0)",
                 remedy:
-                    "enlarge the disks, or free space. New sessions of the role postgres (`matriarch "
+                    "enlarge the disks, or free space. New sessions of the operator role (`matriarch "
                     + "connect`) can still write, so you can drop unneeded tables; DELETE frees no space. "
                     + "If WAL fills the disks, repair WAL archiving or the consumer of the lagging "
                     + "replication slot")

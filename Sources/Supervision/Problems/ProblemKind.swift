@@ -92,8 +92,8 @@ public enum ProblemKind: String, CaseIterable, Sendable {
         case .failoverLoop:
             (
                 .failoverLoopOver,
-                "the repeated Postgres failures have stopped on \(subject): automatic failover is "
-                    + "enabled again"
+                "the alarm about repeated Postgres failures on \(subject) is cleared, and no longer "
+                    + "holds back a failover"
             )
         case .postgresHung: (.postgresAnswers, "Postgres on \(subject) no longer hangs")
         case .stateUnwritten: (.stateWritten, "\(subject) can write its state file again")

@@ -39,8 +39,8 @@ extension Rule {
 
     static let aheadOfPrimary = Rule(
         name: "ahead-of-primary",
-        why: "This standby has more WAL than the primary, so it keeps its data and waits instead of "
-            + "streaming.",
+        why: "This standby has more WAL than the primary last reported, so it keeps its data and "
+            + "waits instead of streaming.",
         applies: { $0.isAheadOfPrimary },
         action: { node in
             if node.store.data.state == .joining {

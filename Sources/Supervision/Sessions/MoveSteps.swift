@@ -16,14 +16,14 @@ extension Rule {
     static let orderProxies = Rule(
         name: "order-proxies",
         why: "The proxies pause the client sessions and save their state, so that the sessions "
-            + "survive a switchover or restart.",
+            + "can survive a switchover or restart.",
         applies: { $0.dueMoveOrder != nil },
         action: { $0.dueMoveOrder.map(Action.orderProxies) ?? .wait(nil) })
 
     static let restartClose = Rule(
         name: "restart-close",
         why: "Before Postgres restarts, the proxy pauses client sessions between transactions, so "
-            + "that they survive the restart.",
+            + "that they can survive the restart.",
         applies: { $0.dueMove?.isRestart == true && $0.sessionMove?.phase == .ready },
         action: { _ in .closeClients })
 

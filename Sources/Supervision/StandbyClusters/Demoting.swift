@@ -174,7 +174,7 @@ extension Node {
     func objection(toDemotingFor server: SourceView.Server) -> String? {
         guard let system = document?.systemIdentifier else { return nil }
         guard server.systemIdentifier == system else {
-            return "it holds an unrelated database: its system identifier is \(server.systemIdentifier), "
+            return "it is another database system: its system identifier is \(server.systemIdentifier), "
                 + "and this cluster's is \(system)"
         }
         guard leadership?.source.last?.isOwnPrimary == true else { return nil }

@@ -28,7 +28,7 @@ extension Node {
                     + "had a major upgrade, run `matriarch upgrade` instead")
         }
         return otherSystemAtSource.map {
-            .refused("the source cluster is not the cluster that this one was cloned from: \($0)")
+            .refused("the source cluster is now a different database system: \($0)")
         }
     }
 
