@@ -129,8 +129,8 @@ public struct Adoption {
             if let other = Postmaster.find(old) {
                 throw PostgresError.refused(
                     old.dataDirectory,
-                    "another program restarted Postgres (process \(other.entry.pid)) after adopt had "
-                        + "stopped it: stop that program first, for example Patroni or a systemd unit")
+                    "something has started Postgres again (process \(other.entry.pid)): first stop "
+                        + "whatever started it, for example Patroni or a systemd unit")
             }
             if server.postmaster != nil { try checkState(isRunning: false) }
             notes = try prepare(settings, needsRole: !isStandby && server.session == nil)

@@ -43,9 +43,9 @@ struct FormerManager {
             sessions?.hasStandbys != false
         else { return [] }
         return [
-            "a Patroni on another machine would promote a standby, because Patroni was stopped here "
-                + "without being paused. If Patroni is stopped on all machines, stop Postgres yourself and "
-                + "run adopt again. Otherwise, first start Patroni here. Then \(Manager.patroni.remedy)"
+            "Patroni is not paused, so a Patroni on another machine would promote a standby. Start Patroni "
+                + "here again. Then \(Manager.patroni.remedy). Only if no Patroni runs on any machine, "
+                + "stop Postgres yourself instead, and run adopt again"
         ]
     }
 

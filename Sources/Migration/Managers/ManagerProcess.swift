@@ -43,8 +43,8 @@ struct ManagerProcess {
     var obstacle: String {
         let what =
             dataDirectory == nil
-            ? "may be managing this data directory, but its configuration does not show which "
-                + "directory it manages"
+            ? "may be managing this data directory, but adopt could not tell from its "
+                + "configuration"
             : "manages this data directory"
         return "\(manager.daemon) (process \(pid)) \(what). A paused cluster is not enough, because the "
             + "process itself must be stopped: \(manager.remedy)"

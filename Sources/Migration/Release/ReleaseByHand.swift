@@ -47,16 +47,17 @@ public struct ReleaseByHand {
         if let signOfSuccessor {
             throw PostgresError.refused(
                 Self.doing,
-                "\(signOfSuccessor). First release \(names), and start Postgres there. If that "
-                    + "Postgres is a primary, create standby.signal in this node's data directory. Then, "
-                    + "primary or not, run this command again")
+                "\(signOfSuccessor). First release \(names), and start Postgres on each. If any of "
+                    + "them is a primary, create standby.signal in this node's data directory. Then, "
+                    + "in either case, run this command again")
         }
         return [
             "WARNING: this node will start as a primary, because it was the primary when its agent "
-                + "last ran. \(names) can't be reached. If another member was promoted, or is still "
-                + "running, there will be two primaries. Check \(names) before you start Postgres here",
+                + "last ran. Neither an agent nor Postgres answers on \(names). If another member was "
+                + "promoted, or is running where this node can't reach it, there will be two primaries. "
+                + "Check \(names) before you start Postgres here",
             "WARNING: the other members would elect a new primary if their agents ran. Make sure "
-                + "that matriarchd is stopped on all of them, and release them too",
+                + "that matriarchd is stopped on all of them, and release them before it starts again",
         ]
     }
 

@@ -10,7 +10,7 @@ extension PostgresInstance {
             if let failure = AccessRules.failure(in: generated) {
                 let remedy =
                     "correct the rules with `matriarch access set`, or fix the cause on this machine "
-                    + "and restart Postgres"
+                    + "and restart the member with `matriarch restart`"
                 findings.append(Finding(.alarm, "access", failure, remedy: remedy))
             }
             let rules = try HBARule.all(in: generated)

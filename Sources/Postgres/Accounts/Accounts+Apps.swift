@@ -67,8 +67,8 @@ extension Accounts {
                 doing,
                 owner == name
                     ? "the app is attached already, so its role and database exist. For a new "
-                        + "password, run `matriarch detach`, which keeps the data, and then attach the "
-                        + "app again"
+                        + "password, run `matriarch detach`, which ends the app's sessions but keeps the "
+                        + "data, and then attach the app again"
                     : "a role of that name already exists, without a database of its own: choose another "
                         + "name, or remove the role with `matriarch user drop`"
             )

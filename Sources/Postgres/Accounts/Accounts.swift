@@ -281,9 +281,8 @@ public struct Accounts {
         if row[2] == "t" || neededRoles.contains(name) {
             throw PostgresError.refused(
                 doing,
-                "the role \(name) is protected. If this command logs in as \(name), set PGUSER "
-                    + "to another superuser. Otherwise the cluster needs that role, and it must stay "
-                    + "as it is")
+                "the role \(name) is protected, because the cluster needs that role, or because you "
+                    + "are logged in as that role")
         }
         return Role(oid: oid, quoted: quoted, canLogin: row[1] == "t", isSuperuser: row[3] == "t")
     }

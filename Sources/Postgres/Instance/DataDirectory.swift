@@ -77,8 +77,8 @@ package enum DataDirectory {
         if Files.exists(instance.tornMarker) {
             throw PostgresError.refused(
                 instance.dataDirectory,
-                "this directory is unusable, because a rewind was interrupted. A running agent "
-                    + "clones the member again automatically")
+                "this directory is unusable, because a rewind was interrupted. The member must be "
+                    + "cloned again")
         }
         if try UpgradeFiles(instance: instance).record()?.stage.step.barsOldData == true {
             throw PostgresError.refused(

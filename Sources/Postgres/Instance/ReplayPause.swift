@@ -38,7 +38,7 @@ package struct ReplayPause {
                 _ = try session.query("select pg_wal_replay_pause()", until: deadline)
                 Log.notice(
                     "the agent has paused WAL replay, because replay was paused before Postgres "
-                        + "restarted. To resume replay, run: select pg_wal_replay_resume()")
+                        + "restarted. When the pause is no longer needed, run: select pg_wal_replay_resume()")
             }
             try Files.replaceLink(instance.pauseMarker, to: name)
         }

@@ -72,7 +72,7 @@ struct OperationContext {
         guard let other = Postmaster.find(instance) else { return }
         throw PostgresError.refused(
             doing,
-            "Postgres process \(other.entry.pid), which Matriarch did not start, is running in "
+            "Postgres process \(other.entry.pid), which the guard did not start, is running in "
                 + "\(instance.dataDirectory): stop it (pg_ctl stop -D \(instance.dataDirectory))")
     }
 }

@@ -25,7 +25,7 @@ final class Prewarm: Sendable {
         let list: [[String?]]
         do { list = try Self.list(by: try context.openSession(), until: deadline) } catch {
             Log.notice(
-                "\(target.member) will start with a cold cache (no prewarming), because the pages in this "
+                "\(target.member) is not prewarmed and may have a cold cache, because the pages in this "
                     + "member's shared buffers can't be listed: \(error)")
             list = []
         }

@@ -91,8 +91,8 @@ struct Conversion {
             if try files.record(of: plan)?.stage.step == .converted { return }
             throw PostgresError.refused(
                 doing,
-                "the upgrade can't continue, because the files that Matriarch prepared for "
-                    + "pg_upgrade are not in \(files.place.directory). Check `matriarch status`")
+                "the upgrade can't continue, because \(files.place.directory) is not in the state "
+                    + "that Matriarch prepared for pg_upgrade. Check `matriarch status`")
         }
         try context.requireStopped(doing)
         // A clean stop ends the last segment and runs the archiver once more.

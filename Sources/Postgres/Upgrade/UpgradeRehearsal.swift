@@ -22,8 +22,8 @@ struct UpgradeRehearsal {
                 Finding(
                     .warning, "pg_upgrade", "pg_upgrade says: \($0)",
                     remedy:
-                        "nothing to do before the upgrade. When the upgrade has finished, run "
-                        + "`matriarch status` to see what is left to do"
+                        "deal with this warning after the upgrade. `matriarch status` then shows what is "
+                        + "left to do"
                 )
             }
         }

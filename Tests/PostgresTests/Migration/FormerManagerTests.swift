@@ -167,7 +167,7 @@ import Testing
         }
         #expect(try obstacles() == [])
         try primary.directory.write("{}", to: "data/patroni.dynamic.json")
-        #expect(try obstacles().contains { $0.hasPrefix("a Patroni on another machine would") })
+        #expect(try obstacles().contains { $0.hasPrefix("Patroni is not paused") })
         let session = try primary.open(["application_name": "repmgr"])
         #expect(try obstacles().contains { $0.hasPrefix("repmgrd is still connected") })
         withExtendedLifetime(session) {}

@@ -24,7 +24,7 @@ import Testing
                     systemIdentifier: foreign,
                     configuration: b.configuration(asPrimary: false, timeline: 1))
                 let refusal = b.attempt(.clone(plan))
-                #expect(refusal.reason?.contains("it has system identifier \(system)") == true)
+                #expect(refusal.reason?.contains("from has system identifier \(system)") == true)
                 #expect(refusal.report.systemIdentifier == foreign)
                 #expect(!Files.exists(b.postgres.previousDirectory))
 

@@ -256,7 +256,7 @@ struct Clone {
         guard system == plan.systemIdentifier else {
             throw PostgresError.refused(
                 doing,
-                "the server to clone from belongs to another cluster: it has system identifier \(system), "
+                "the server to clone from has system identifier \(system), "
                     + "but this cluster has \(plan.systemIdentifier)"
             )
         }
@@ -356,7 +356,7 @@ struct Clone {
         guard system == plan.systemIdentifier else {
             throw PostgresError.refused(
                 doing,
-                "the base backup belongs to another cluster: its system identifier is \(system), not "
+                "the base backup has system identifier \(system), but this cluster has "
                     + "\(plan.systemIdentifier)")
         }
         // Whatever happens from here on, this directory cannot start as a primary.

@@ -62,7 +62,7 @@ struct Roles {
             try grantRewind(session, role)
         } catch {
             context.note(
-                "if the old site later rejoins as a standby cluster, it will need a full clone. The "
+                "if the former source cluster rejoins with diverged WAL, it may need a full clone. The "
                     + "role \(role) could not be granted the privileges for pg_rewind: \(error)")
         }
     }

@@ -84,8 +84,7 @@ struct Rewind {
         let control = try ControlData.read(instance)
         guard control.systemIdentifier == plan.systemIdentifier else {
             throw Impossible(
-                "\(doing): the local data belongs to another cluster: it has a different system identifier, "
-                    + "\(control.systemIdentifier)")
+                "\(doing): the local data has a different system identifier, \(control.systemIdentifier)")
         }
         guard control.state == .shutDown || control.state == .shutDownInRecovery else {
             throw PostgresError.refused(doing, "the local Postgres was not shut down cleanly")

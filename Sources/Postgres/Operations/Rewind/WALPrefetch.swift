@@ -32,7 +32,7 @@ struct WALPrefetch: Sendable {
     private static func log(_ error: any Error) {
         Log.info(
             "this member may take longer to catch up after the rewind, because the primary's new WAL "
-                + "could not be fetched in advance. No action is needed", [("error", "\(error)")])
+                + "could not be fetched in advance. It is fetched afterwards", [("error", "\(error)")])
     }
 
     private func run(until stop: Cancellation) throws {

@@ -131,8 +131,7 @@ struct SurveySource {
         for (_, _, server) in answers
         where server.systemIdentifier != plan.systemIdentifier ?? server.systemIdentifier {
             view.doubts.append(
-                "\(server.host) belongs to another cluster: it has reported a system identifier that is not "
-                    + "this cluster's")
+                "\(server.host) has reported a system identifier that is not this cluster's")
             view.blindness = view.blindness ?? view.doubts.last
         }
         func rank(_ server: SourceView.Server) -> (Int, Int, Timeline, LSN) {

@@ -20,7 +20,7 @@ struct CompareWAL {
         guard answer.server.systemIdentifier == system else {
             throw PostgresError.refused(
                 "comparing WAL with \(upstream.address)",
-                "that server has a different system identifier, so it belongs to another cluster")
+                "that server has a different system identifier")
         }
         return try run(
             with: answer, history: try answer.session.timelineHistory(of: answer.server.position.timeline))

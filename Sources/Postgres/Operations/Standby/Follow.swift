@@ -69,8 +69,8 @@ struct Follow {
         guard streams() else {
             throw PostgresError(
                 .timedOut, "streaming from \(upstream.member)",
-                "the upstream server still expects the previous replication password, because the "
-                    + "password change has not reached it yet. The agent will try again")
+                "the upstream server still expects an earlier replication password. The password "
+                    + "change may not have reached it yet. The agent will try again")
         }
     }
 
@@ -131,7 +131,7 @@ struct Follow {
         }
         if goesOn(after: end, in: context) { return }
         context.note(
-            "removing the partial record at the end of the WAL (\(end)). The old primary never sent "
+            "removing the partial record at the end of the WAL (\(end)). This standby did not receive "
                 + "the rest, so the record can't be replayed. All complete records are kept"
         )
         try Shutdown(context: context).stop(Shutdown.restartTimeout)
