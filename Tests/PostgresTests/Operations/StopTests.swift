@@ -244,7 +244,7 @@ import Testing
                     systemIdentifier: system, configuration: b.configuration(asPrimary: false, timeline: 1))
                 for order in [PostgresOrder.startStandby(plan.configuration), .clone(plan)] {
                     let refused = b.attempt(order)
-                    #expect(refused.reason?.contains("process \(pid), which Matriarch did not") == true)
+                    #expect(refused.reason?.contains("process \(pid), which the guard did not") == true)
                 }
                 #expect(!Files.exists(b.postgres.standbySignal))
                 #expect(Postmaster.find(b.postgres)?.entry.pid == pid, "it was ended")
