@@ -35,7 +35,11 @@ struct UnrestoredWAL {
             }
             try Files.removeDurably(path(number))
         }
-        if order.stop == nil { throw BackupError("pg_waldump finds no transaction after \(start)") }
+        if order.stop == nil {
+            throw BackupError(
+                "pg_waldump finds no transaction in the archived WAL after \(start), where the restore "
+                    + "ended. This check can't tell whether the database was idle or WAL is missing")
+        }
     }
 
     /// pg_waldump follows no history, so all files are named as those of one timeline.

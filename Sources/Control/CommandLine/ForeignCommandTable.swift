@@ -166,7 +166,8 @@ enum ForeignCommandTable {
                     "--nagios --archive-ready --downstream --upstream --replication-lag --role --slots "
                         + "--missing-slots --repmgrd --data-directory-config",
                     .refused(
-                        "use: matriarch doctor for all checks, or matriarch status --check for monitoring")
+                        "this option is not supported. Use matriarch doctor for all checks, or "
+                            + "matriarch status --check for monitoring")
                 )
             ]),
         ForeignCommand(

@@ -46,8 +46,8 @@ struct ManagerProcess {
             ? "may be managing this data directory, but adopt could not tell from its "
                 + "configuration"
             : "manages this data directory"
-        return "\(manager.daemon) (process \(pid)) \(what). A paused cluster is not enough, because the "
-            + "process itself must be stopped: \(manager.remedy)"
+        return "\(manager.daemon) (process \(pid)) \(what). You must both pause the cluster and "
+            + "stop \(manager.daemon): \(manager.remedy)"
     }
 
     private var hasOtherNetwork: Bool {

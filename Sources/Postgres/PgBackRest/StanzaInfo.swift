@@ -62,7 +62,9 @@ package struct StanzaInfo: Decodable {
 
     package static func all(parsing json: String) throws(BackupError) -> [StanzaInfo] {
         do { return try JSONDecoder().decode([Self].self, from: Data(json.utf8)) } catch {
-            throw BackupError("the output of pgbackrest info can't be read: \(error)")
+            throw BackupError(
+                "the output of pgbackrest info can't be read: it is not the JSON that Matriarch expects. "
+                    + "The output begins with \(String(json.prefix(80)).debugDescription)")
         }
     }
 }

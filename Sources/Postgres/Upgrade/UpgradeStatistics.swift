@@ -61,7 +61,7 @@ struct UpgradeStatistics {
         var failures: [String] = []
         for row in try UpgradeSource.rows(question, by: session) {
             let (oid, table) = (row[0], row[1])
-            context.tell(.progress("\(table) in the database \(database) is being analyzed"))
+            context.tell(.progress("the table \(table) in the database \(database) is being analyzed"))
             // The server fills the name in, because a name in SQL_ASCII need not be valid text.
             let statement =
                 "do $$ begin execute 'analyze \(hasOnly ? "only " : "")' || \(oid)::regclass; "

@@ -49,7 +49,8 @@ extension Rule {
 
     static let foundCommit = Rule(
         name: "found-commit",
-        why: "Bootstrap ends when the system identifier and the first timeline are recorded.",
+        why: "The leader is finishing the bootstrap: as the last step, it records the system identifier "
+            + "and the first timeline.",
         applies: { node in
             node.isBootstrapLeader && node.raft.canPropose && node.postgres.state == .stopped
                 && node.postgres.report?.foundingMarker == node.raft.term

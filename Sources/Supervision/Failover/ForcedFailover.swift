@@ -156,8 +156,9 @@ extension Node {
         var lines = [
             bytes == 0
                 ? "no WAL is known to be missing: \(held.member) has all WAL up to \(held.position)"
-                : "\(bytes) bytes of WAL are known to be lost: \(held.member) has the most WAL, up to "
-                    + "\(held.position), and the last known WAL position is \(known)"
+                : "\(bytes) bytes of WAL are known to be lost, and the real loss may be larger. "
+                    + "\(held.member) has the most WAL, up to \(held.position), "
+                    + "and the last known WAL position is \(known)"
         ]
         lines += away.map { "\($0) is not reachable: \(lastHeard(of: $0))" }
         if let last = document.primary?.member, away.contains(last) {

@@ -108,7 +108,9 @@ extension Node {
             if wasShutDown(former), opening.cause != .switchover {
                 "\(former) had been shut down"
             } else {
-                last == nil ? "no primary was running when the members were started" : nil
+                last == nil
+                    ? "when the members were started, neither the former primary nor any other member "
+                        + "was running as primary" : nil
             }
         // Postgres has outlived its agent, without which the proxies may have held replies back.
         let wasUnwatched =

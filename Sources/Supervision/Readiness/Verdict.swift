@@ -90,8 +90,8 @@ extension Node {
             .replication,
             "\(member) can't open a replication connection to \(failed.member): \(failed.error)",
             remedy:
-                "make sure that \(member) can connect to postgres_port on \(failed.member); the server "
-                + "log on \(failed.member) may have details"
+                "make sure that \(member) can connect to the port that postgres_port sets on "
+                + "\(failed.member) (5433 by default); the server log on \(failed.member) may have details"
         )
     }
 

@@ -143,8 +143,8 @@ extension Node {
         var remedy = rule?.remedy
         if rule === Rule.awaitFreeze, document.members.allSatisfy({ isReachable($0.id) }) {
             remedy =
-                "all members are reachable: fix the Postgres errors that they report; their "
-                + "server logs have details"
+                "fix the Postgres errors that the members report; their server logs have details "
+                + "(all members are reachable)"
         }
         return .init(
             reason: "\(leader) is the leader but does not accept writes yet: \(reason)", remedy: remedy)

@@ -72,9 +72,10 @@ extension Node {
     private static func remedyForLoss(_ look: SourceView) -> String {
         look.server?.isPrimary == true
             ? "Demote the source cluster, or shut it down cleanly"
-            : "Only a running source cluster can send its remaining WAL, so start it if it is "
-                + "stopped. Wait until `matriarch status --check` passes on this cluster. Then shut "
-                + "the source cluster down cleanly"
+            : "Do these steps in order: (1) start the source cluster if it is stopped, so that it can "
+                + "send its remaining WAL; (2) wait until `matriarch status --check` passes on this "
+                + "cluster; (3) shut the source cluster down cleanly; (4) run `matriarch cluster promote` "
+                + "again"
     }
 
     /// A leader that did not stream during the shutdown gets the rest from a standby of the source.

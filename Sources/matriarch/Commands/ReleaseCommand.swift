@@ -69,7 +69,11 @@ struct ReleaseCommand: Subcommand {
         var outcome = agentProgram(invocation.has(.dryRun) ? ["--check"] : [])
         if outcome.code == .done, invocation.has(.dryRun) { return show(plan: outcome.lines) }
         if outcome.code == .usage {
-            guard conversation.isAgreed(to: ["matriarchd is not running on this node"] + outcome.lines) else {
+            guard
+                conversation.isAgreed(
+                    to: ["only this node will be released, because matriarchd is not running on it"]
+                        + outcome.lines)
+            else {
                 return .refused
             }
             outcome = agentProgram(["--yes"])

@@ -52,7 +52,10 @@ struct ExplainView {
         if let waitsFor = member.waitsFor { lines.append("reports: \(waitsFor)") }
         if let rule = member.rule {
             lines.append(
-                "rule \(rule): \(member.ruleWhy ?? "this rule is from a newer version of Matriarch")")
+                "rule \(rule): "
+                    + (member.ruleWhy
+                        ?? "no description; this member may run a newer version of Matriarch than "
+                        + "the agent that answered this command"))
         }
         return lines
     }

@@ -219,7 +219,10 @@ final class RewindFilter: @unchecked Sendable {
             } else if moved < 0, errno == EAGAIN || errno == EINTR {
                 try wait(for: event, on: client)
             } else {
-                throw PostgresError(.lost, "relaying pg_rewind", "pg_rewind has closed the connection")
+                throw PostgresError(
+                    .lost, "relaying pg_rewind's queries to the source server",
+                    "pg_rewind has closed its local connection to the agent; pg_rewind's own result "
+                        + "shows whether the rewind failed")
             }
         }
     }
