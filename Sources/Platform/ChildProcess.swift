@@ -331,7 +331,7 @@ private func withCStrings<Result>(
     return pointers.withUnsafeBufferPointer { buffer in
         guard let start = buffer.baseAddress else {
             fatalError(
-                "internal error (please report it; restarting is safe): the argument list for a "
+                "internal error (please report it): the argument list for a "
                     + "child process has no memory address")
         }
         return body(start)

@@ -97,7 +97,7 @@ public final class EventLoop: @unchecked Sendable {
         assertOnLoop()
         guard let current = registration(of: fd) else {
             fatalError(
-                "internal error (please report it; restarting is safe): the event loop was asked to update "
+                "internal error (please report it): the event loop was asked to update "
                     + "file descriptor \(fd), which it does not watch")
         }
         if current.interest == interest { return }
@@ -148,7 +148,7 @@ public final class EventLoop: @unchecked Sendable {
         let first = mailbox.withLock { mailbox in
             if mailbox.work.count >= Self.mailboxLimit {
                 fatalError(
-                    "internal error (please report it; restarting is safe): the event loop is "
+                    "internal error (please report it): the event loop is "
                         + "stuck, with \(Self.mailboxLimit) jobs waiting")
             }
             mailbox.work.append(work)
@@ -195,7 +195,7 @@ public final class EventLoop: @unchecked Sendable {
             let count = epoll_wait(epoll, &events, Int32(events.count), -1)
             if count < 0, errno != EINTR {
                 fatalError(
-                    "internal error (please report it; restarting is safe): the event loop's call "
+                    "internal error (please report it): the event loop's call "
                         + "of epoll_wait failed with errno \(errno)")
             }
             for event in events.prefix(max(0, Int(count))) {
@@ -251,7 +251,7 @@ public final class EventLoop: @unchecked Sendable {
         var setting = itimerspec(it_interval: timespec(), it_value: timespec(time))
         if timerfd_settime(timer, Int32(TFD_TIMER_ABSTIME), &setting, nil) != 0 {
             fatalError(
-                "internal error (please report it; restarting is safe): the event loop's call of "
+                "internal error (please report it): the event loop's call of "
                     + "timerfd_settime failed with errno \(errno)")
         }
     }
@@ -271,7 +271,7 @@ public final class EventLoop: @unchecked Sendable {
         var event = Self.event(fd, interest, serial)
         if epoll_ctl(epoll, operation, fd, &event) != 0 {
             fatalError(
-                "internal error (please report it; restarting is safe): the event loop's call of epoll_ctl "
+                "internal error (please report it): the event loop's call of epoll_ctl "
                     + "(operation \(operation)) on file descriptor \(fd) failed with errno \(errno)")
         }
     }
@@ -279,7 +279,7 @@ public final class EventLoop: @unchecked Sendable {
     private func assertOnLoop() {
         if !isCurrent {
             fatalError(
-                "internal error (please report it; restarting is safe): the event loop "
+                "internal error (please report it): the event loop "
                     + "was called from another thread")
         }
     }
