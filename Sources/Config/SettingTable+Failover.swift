@@ -149,8 +149,10 @@ extension Setting {
                 is stopped (fenced) and a standby is promoted. The newest commits may then be lost, up to \
                 maximum_lag_on_failover. With 'off', Matriarch only raises an alarm. This setting applies \
                 only to asynchronous replication. When synchronous_mode is 'quorum' or 'quorum_strict', no \
-                commits can be lost, so a hung primary is always replaced. The cluster uses the value on the \
-                current primary, so set the same value on all members.
+                commits can be lost, so Matriarch acts as with 'on'. In any mode, a hung primary is not \
+                replaced if no other member can take over, if the cluster is paused, or if earlier failovers \
+                did not fix the problem. The cluster uses the value on the current primary, so set the same \
+                value on all members.
                 """),
         Setting(
             "cascade", \.cascade, .choice, in: .failover, change: .reload,

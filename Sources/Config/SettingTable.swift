@@ -126,10 +126,11 @@ extension Setting {
             "proxy_sessions", \.proxySessions, .choice, in: .cluster, change: .shared, since: "0.4",
             help: """
                 What happens to client sessions on proxy_port during a planned change of the primary. With \
-                'keep', the proxy moves each session to the new primary, together with its settings and \
-                prepared statements. To do this, the proxy decrypts the client's TLS connection itself (TLS \
-                termination). 'keep' needs a drain_timeout above 0, and applies only to sessions that start \
-                after you set it. With 'close', a change of the primary disconnects all sessions.
+                'keep', the proxy moves sessions to the new primary, together with their settings and \
+                prepared statements. A session that cannot be moved is disconnected. To move sessions, the \
+                proxy decrypts the client's TLS connection itself (TLS termination). 'keep' needs a \
+                drain_timeout above 0, and applies only to sessions that start after you set it. With \
+                'close', a change of the primary disconnects all sessions.
                 """),
         Setting(
             "replication_certificates", \.replicationCertificates, .choice, in: .cluster, change: .restart,

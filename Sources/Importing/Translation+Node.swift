@@ -45,8 +45,8 @@ extension Translation {
         set(lines)
         remark(
             .attention, nil,
-            "Port \(proxy) of EVERY member routes to the primary. Clients and load balancers that "
-                + "need to read from a particular standby must connect directly to Postgres on port "
+            "Port \(proxy) of EVERY member routes to the primary. Send a load balancer's connections, "
+                + "and reads that are meant for a standby, directly to Postgres on port "
                 + "\(value(of: "postgres_port") ?? "\(standard.postgresPort)").")
     }
 

@@ -170,10 +170,11 @@ public enum CommandTable {
                 failover is waiting for. It prints each step as it happens. Only a healthy member of the
                 primary region can become the primary.
 
-                Matriarch does not promote a standby automatically if acknowledged commits could be lost. Use
-                --force to promote a standby anyway. The command then shows what will be lost and asks for
-                confirmation. Even with --force, a majority of the voters must be reachable. If the majority
-                is permanently lost, see `matriarch quorum force`.
+                With asynchronous replication, even an automatic failover can lose the newest commits. If no
+                standby is promoted because acknowledged commits could be lost, --force promotes one anyway.
+                The command then shows what may be lost and asks for confirmation. Even with --force, a
+                majority of the voters must be reachable. If the majority is permanently lost, see `matriarch
+                quorum force`.
                 """,
             flags: [
                 target,
@@ -246,7 +247,7 @@ public enum CommandTable {
             id: .memberPromoteVoter, summary: "Make a member a voter.",
             details: """
                 A voter takes part in electing the leader, and only a voter can be the primary. New members of
-                the primary region become voters automatically, so you need this command only to undo
+                the primary region normally become voters automatically, so this command is mainly for undoing
                 `matriarch member demote-voter`. The number of voters must stay odd, so the command is refused
                 if it would leave an even number.
                 """,

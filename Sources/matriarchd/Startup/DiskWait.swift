@@ -81,7 +81,7 @@ final class DiskWait: ControlServerDelegate {
             try worker.submit({ [disks] in disks.missing() }) { [unowned self] found in
                 isLooking = false
                 guard let found else {
-                    Log.notice("all disks are mounted now")
+                    Log.notice("no disk is missing any more")
                     return end(.beginAgain)
                 }
                 if found != missing { (missing, toldAt) = (found, nil) }
