@@ -11,7 +11,7 @@ extension Rule {
     }
 
     static let shrinkVoters = primaryChange(
-        "shrink-voters", why: "A voter that is no longer allowed to vote is replaced by another member.",
+        "shrink-voters", why: "A voter that may no longer vote loses its vote, and is replaced if possible.",
         { $0.shrunkVoters },
         changeVoters)
 

@@ -109,7 +109,7 @@ public enum ProblemKind: String, CaseIterable, Sendable {
         case .diskSlow:
             (
                 .diskSlowOver,
-                "the WAL disk of \(subject) is no longer much slower than the disk of a "
+                "the WAL disk of \(subject) is no longer known to be much slower than the disk of a "
                     + "failover candidate"
             )
         case .clockDiffers: (.clockAgrees, "the alarm about the clock of \(subject) is cleared")

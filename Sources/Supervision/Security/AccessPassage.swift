@@ -96,8 +96,8 @@ extension Rule {
         let text = "the new access rules are now in effect"
         guard !members.isEmpty else { return text }
         return text + ". Postgres refuses clients that connect from the machine of "
-            + "\(members.map(\.name).joined(separator: ", ")) until matriarchd runs on that machine "
-            + "again"
+            + "\(members.map(\.name).joined(separator: ", ")) until matriarchd on that machine is "
+            + "reachable again"
     }
 
     static let noteAliases = primaryChange(

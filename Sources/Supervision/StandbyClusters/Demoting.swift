@@ -64,7 +64,7 @@ extension Rule {
         name: "await-source",
         why:
             "A demoted cluster accepts no writes. Its last primary stays down, so the other site can "
-            + "be promoted safely.",
+            + "trust its shutdown.",
         remedy: "run `matriarch cluster promote` at the other site",
         applies: { $0.view.isDemoting && ($0.isLeader || $0.isPrimaryOnRecord) },
         action: { node in

@@ -50,7 +50,7 @@ struct ShutdownCheck: Sendable {
             return "the source cluster's WAL has reached \(furthest), which is past its shutdown record"
         }
         guard let primaryAt, primaryAt.timeline == end.timeline else {
-            return "the source cluster's primary was never seen running on timeline \(end.timeline)"
+            return "the source cluster's primary was not seen running on timeline \(end.timeline)"
         }
         return primaryAt.lsn < end.lsn ? nil : "the source cluster was started again after its shutdown"
     }

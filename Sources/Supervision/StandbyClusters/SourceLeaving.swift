@@ -28,8 +28,8 @@ extension Node {
             !isOnLostBranch(end)
         else {
             return .tryAgain(
-                "this cluster can't be promoted yet. Its leader \(me) has not confirmed that its WAL "
-                    + "matches the source cluster's. Check \(me) in `matriarch status`, and try again")
+                "this cluster can't be promoted: the WAL of its leader \(me) differs from the source's, or "
+                    + "is not yet known to match. Check \(me) in `matriarch status` before you try again")
         }
         let losses = losses(ofLeavingAt: end, look)
         if !force, !losses.isEmpty, isCatchingUp(by: look) {
@@ -72,8 +72,9 @@ extension Node {
     private static func remedyForLoss(_ look: SourceView) -> String {
         look.server?.isPrimary == true
             ? "Demote the source cluster, or shut it down cleanly"
-            : "Do these steps in order: (1) start the source cluster if it is stopped, so that it can "
-                + "send its remaining WAL; (2) wait until `matriarch status --check` passes on this "
+            : "Do these steps in order: (1) keep the applications away from the source cluster, and "
+                + "start it if it is stopped, so that it can send its remaining WAL; "
+                + "(2) wait until `matriarch status --check` passes on this "
                 + "cluster; (3) shut the source cluster down cleanly; (4) run `matriarch cluster promote` "
                 + "again"
     }

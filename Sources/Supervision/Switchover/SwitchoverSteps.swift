@@ -23,7 +23,7 @@ extension Rule {
 
     static let switchoverLostTarget = Rule(
         name: "switchover-lost-target",
-        why: "If the target can't take over, the switchover is abandoned before clients are affected.",
+        why: "The target can't take over, so the switchover is abandoned before clients must wait.",
         applies: { node in
             guard let run = node.switchover.run, !run.isClosed else { return false }
             return node.refusalToGoOn(with: run) != nil

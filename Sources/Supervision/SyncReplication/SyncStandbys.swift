@@ -232,7 +232,7 @@ extension Node {
             + (document?.leastAcknowledgements == 0
                 ? "commits are not replicated synchronously, so no automatic failover is possible "
                     + "while \(primary) is down"
-                : "commits are blocked until a standby answers")
+                : "commits are blocked until enough synchronous standbys answer")
     }
 
     /// The primary of a quorum mode has no synchronous standby.
