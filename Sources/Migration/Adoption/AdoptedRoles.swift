@@ -98,9 +98,9 @@ struct AdoptedRoles {
         }
         if found.hasReplicationRole {
             notes.append(
-                "the role \(terms.replicationRole) will get a new password, and only cluster members "
-                    + "may use it. An existing standby that logs in with this role receives no WAL "
-                    + "until you adopt that standby too")
+                "the role \(terms.replicationRole) will get the cluster's replication password, and "
+                    + "only cluster members may use it. An existing standby that logs in with this role "
+                    + "receives no WAL until you adopt that standby too")
         }
         return notes
     }

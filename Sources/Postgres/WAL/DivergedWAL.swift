@@ -28,7 +28,7 @@ struct DivergedWAL {
         if Files.exists(target) { return "the diverged WAL has already been saved in \(target)" }
         if changesNoData(divergence, in: names) {
             return
-                "\(member) lost no data: its diverged WAL contained no data changes, so that WAL was "
+                "the diverged WAL of \(member) contained no data changes, so that WAL was "
                 + "not saved"
         }
         let kept = Array(names.prefix(Int(Divergence.keptBytes / segmentBytes)))

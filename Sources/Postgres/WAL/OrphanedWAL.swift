@@ -30,7 +30,7 @@ struct OrphanedWAL {
         try Files.renameDurably(partial, to: kept)
         let owner =
             users.isEmpty
-            ? "a data directory that this node used earlier. If you no longer need that old data, "
+            ? "a former data directory. If you no longer need that old data, "
                 + "delete the old data directory and \(kept). Otherwise, before you start Postgres "
                 + "on the old data, make its pg_wal a link to \(kept)"
             : "\(users.joined(separator: ", ")), whose pg_wal now links to this new location"

@@ -19,8 +19,8 @@ struct BaseBackup {
         arguments += spaces.flatMap { ["-T", $0.mapping] } + (walStaging.map { ["--waldir", $0] } ?? [])
         if plan.isSourceDamaged {
             context.note(
-                "\(plan.source.member) has damaged pages, but is the only member that can be cloned "
-                    + "from. The clone will contain the damaged pages; this member's old data, if any, is "
+                "\(plan.source.member) has damaged pages, but no better source is available. "
+                    + "The clone will contain the damaged pages; this member's old data, if any, is "
                     + "kept"
             )
             arguments.append("--no-verify-checksums")

@@ -35,7 +35,7 @@ struct Promote {
             throw PostgresError.refused(
                 doing,
                 "Postgres is not ready for promotion: it must be a standby that has stopped receiving WAL "
-                    + "(current state: \(report.state.rawValue))"
+                    + "and has found the end of its WAL (current state: \(report.state.rawValue))"
             )
         }
         try context.wal.reserve(plan.timeline, from: end.timeline)
