@@ -47,7 +47,7 @@ final class Reexec {
         server.pack { [self] upgradeState in
             if var upgradeState {
                 Log.notice(
-                    "the proxy is restarting in place with the binary on disk",
+                    "the proxy is restarting in place to load its new binary, and keeps its sessions",
                     [("sessions", "\(upgradeState.sessions.count)")])
                 Log.flush()
                 let error = upgradeState.hand(to: program)

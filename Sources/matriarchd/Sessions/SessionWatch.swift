@@ -39,7 +39,7 @@ final class SessionWatch {
             try keys?.write() ?? SessionKeys.remove(of: instance)
         } then: { [weak self] result in
             let text = result.map { _ in String?.none }.get {
-                "TLS sessions may be disconnected in a switchover, because the proxy's file of TLS "
+                "the proxy may be unable to terminate TLS or to keep TLS sessions, because its file of "
                     + "private keys (session-keys) can't be updated: \($0)"
             }
             if let text, text != self?.failure { self?.tell(.certificate, .warning, text) }
