@@ -95,7 +95,7 @@ public struct Setting: Sendable {
         case .creation:
             "Applies to the whole cluster. The value in the file is used only when the cluster is created; "
                 + "editing the file later has no effect. Only the primary region and the passwords "
-                + "can be changed later (`matriarch region move`, `matriarch password rotate`)."
+                + "can be changed later, with the commands `region move` and `password rotate`."
         case .shared:
             "Applies to the whole cluster. The value in the file is used only when the cluster is created; "
                 + "to change it later, run `matriarch config set KEY=VALUE`."

@@ -139,6 +139,7 @@ struct TwoSlotFileTests {
     @Test func aFormatOfTheFutureIsNamed() throws {
         try store(1)
         try overwrite(a) { $0[8] = 2 }
-        #expect(try reload() == .corrupt("\(a): the file has format 2, but this program reads format 1"))
+        let cause = "the file is from another version of Matriarch, or is damaged"
+        #expect(try reload() == .corrupt("\(a): \(cause). It has format 2, but this program reads format 1"))
     }
 }

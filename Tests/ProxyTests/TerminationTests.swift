@@ -64,8 +64,9 @@ struct TerminationTests {
         let stored = try postgres.psql("select rolpassword from pg_authid where rolname = 'app'").dropLast()
         let verifier = Verifier(String(try #require(stored.split(separator: "$").last)))
         try waitUntil("psql ends") {
-            if let (id, question) = try proxy.questionIfAny(), case .admission = question.subject {
-                try proxy.answer(id, .admission(historyEnd: nil, verifier: verifier))
+            if let (id, question) = try proxy.questionIfAny() {
+                let admission = ProxyAnswer.admission(historyEnd: .max, verifier: verifier)
+                try proxy.answer(id, question.subject == .keys ? .written : admission)
             }
             return psql.wait(until: .after(.milliseconds(5))) != nil
         }
@@ -109,6 +110,25 @@ struct TerminationTests {
         #expect(said[0].contains("certificate changed"), "\(said)")
         // The next client shakes hands with that server itself.
         #expect(try outcome(of: psql("")) == "t\n")
+    }
+
+    @Test func aLoginDuringAChangeOfTheSettingsSucceeds() throws {
+        try route(epoch: 1, isDraining: true)
+        let (bound, relaxed) = (try psql("channel_binding=require"), try psql("sslmode=prefer user=postgres"))
+        try waitUntil("the clients wait") { try proxy.state().held == 2 }
+        try Files.removeDurably(proxy.directory.file(TLSPolicy.fileName))
+        try route(epoch: 2)
+        #expect(try [bound, relaxed].map(outcome) == ["t\n", "t\n"])
+
+        try Self.giveKeys(to: proxy, from: data)
+        try route(epoch: 2, isDraining: true)
+        let late = try psql("sslmode=prefer user=postgres")
+        try waitUntil("the client waits") { try proxy.state().held == 1 }
+        try postgres.psql("alter system set ssl = off")
+        try postgres.psql("select pg_reload_conf()")
+        try waitUntil("TLS is off") { try postgres.psql("show ssl") == "off\n" }
+        try route(epoch: 3)
+        #expect(try outcome(of: late) == "f\n")
     }
 
     @Test func aClientThatSawAThirdCertificateIsRefused() throws {

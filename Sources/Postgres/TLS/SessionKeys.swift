@@ -8,14 +8,19 @@ public struct SessionKeys: Sendable {
     private let instance: PostgresInstance
     /// A change counts as soon as it is accepted, and its predecessor until the change is committed.
     private let securities: [Security]
+    private let policies: [AccessPolicy]
     private let shared: [String: String]
     /// This member's address if it has no data: the rules for it also apply to its local clients.
     private let machine: String?
 
-    public init(_ instance: PostgresInstance, document: ClusterDocument, accepted: Security?, member: String)
-    {
+    /// - Parameter replaced: earlier settings whose access rules a server may still have.
+    public init(
+        _ instance: PostgresInstance, document: ClusterDocument, accepted: Security?, replaced: [Security],
+        member: String
+    ) {
         machine = document.membersWithoutData[member]
         (self.instance, securities) = (instance, [accepted, document.security].compactMap(\.self))
+        policies = (securities + replaced).compactMap(\.access)
         shared = Dictionary(document.postgresSettings.map { ($0.name, $0.value) }) { $1 }
     }
 
@@ -60,7 +65,7 @@ public struct SessionKeys: Sendable {
 
     /// Postgres must see the certificate of such a client itself.
     private var passedNetworks: [IPNetwork] {
-        let networks = securities.compactMap(\.access).flatMap { policy -> [IPNetwork] in
+        let networks = policies.flatMap { policy -> [IPNetwork] in
             guard let rules = try? HBARule.all(in: policy.rules) else { return IPNetwork.everywhere }
             return rules.filter { $0.method == "cert" || $0.options.contains { $0.name == "clientcert" } }
                 .flatMap { rule in

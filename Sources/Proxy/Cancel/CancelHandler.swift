@@ -152,3 +152,24 @@ final class CancelHandler: @unchecked Sendable {
         }
     }
 }
+
+extension Worker {
+    /// Asks the agent for a bounded time, and calls `answered` on this worker's thread. The answer is nil
+    /// when none came.
+    func ask(
+        _ question: ProxyQuestion, within time: Duration = Limit.cancel,
+        _ answered: @escaping (ProxyAnswer?) -> Void
+    ) {
+        let callback = Callback(answered: answered)
+        cancelHandler.loop.post { [self] in
+            cancelHandler.ask(question, until: .after(time)) { [self] answer in
+                loop.post { callback.answered(answer) }
+            }
+        }
+    }
+
+    /// `@unchecked Sendable`: it is made on the worker's thread, and called there.
+    private struct Callback: @unchecked Sendable {
+        let answered: (ProxyAnswer?) -> Void
+    }
+}

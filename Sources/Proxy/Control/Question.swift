@@ -21,6 +21,8 @@ public struct ProxyQuestion: Hashable, Sendable {
         case touched(since: UInt64)
         /// From agent to agent, under any epoch: on which port does your proxy listen?
         case port
+        /// For the local agent, under any epoch: write the file of TLS keys again.
+        case keys
         /// May a session of this role, in hexadecimal, go on here after the primary of an earlier epoch?
         case admission(role: String, since: UInt64)
         /// This is answered when so many groups of listeners have arrived, or are not waited for any more.
@@ -51,6 +53,7 @@ public struct ProxyQuestion: Hashable, Sendable {
             guard let mark = UInt64(words[2]) else { return nil }
             self.init(epoch: epoch, .touched(since: mark))
         case ("port", 2): self.init(epoch: epoch, .port)
+        case ("keys", 2): self.init(epoch: epoch, .keys)
         case ("admission", 4):
             guard let since = UInt64(words[3]) else { return nil }
             self.init(epoch: epoch, .admission(role: words[2], since: since))
@@ -67,6 +70,7 @@ public struct ProxyQuestion: Hashable, Sendable {
         case .mark: "\(epoch) mark"
         case .touched(let mark): "\(epoch) touched \(mark)"
         case .port: "\(epoch) port"
+        case .keys: "\(epoch) keys"
         case .admission(let role, let since): "\(epoch) admission \(role) \(since)"
         case .barrier(let groups, let arrived):
             "\(epoch) barrier \(groups) \(arrived.map(String.init) ?? "-")"
@@ -88,6 +92,8 @@ public enum ProxyAnswer: Hashable, Sendable {
     /// The clients' ports as the server sees them; nil for all.
     case touched(Set<UInt16>?)
     case port(Int)
+    /// The file of TLS keys is up to date.
+    case written
     /// Where the history leaves the earlier primary's WAL, and the keys of the role's SCRAM verifier.
     case admission(historyEnd: UInt64?, verifier: Verifier?)
     /// The asker's listeners are in time if they arrived before any other session was let in.
@@ -97,6 +103,7 @@ public enum ProxyAnswer: Hashable, Sendable {
         let words = text.split(separator: " ").map(String.init)
         switch (words.first, words.count) {
         case ("copied", 1): self = .copied
+        case ("written", 1): self = .written
         case ("alone", 1): self = .alone(true)
         case ("waiting", 1): self = .alone(false)
         case ("client", 1): self = .client(nil)
@@ -128,6 +135,7 @@ public enum ProxyAnswer: Hashable, Sendable {
     public var text: String {
         switch self {
         case .copied: "copied"
+        case .written: "written"
         case .alone(let isAlone): isAlone ? "alone" : "waiting"
         case .client(nil): "client"
         case .client(let address?): "client \(address.host) \(address.port ?? 0)"

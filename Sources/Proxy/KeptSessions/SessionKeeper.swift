@@ -309,7 +309,7 @@ final class SessionKeeper {
         self.barrier?.isAsked = true
         let question = ProxyQuestion(
             epoch: target.epoch, .barrier(groups: barrier.groups, arrived: barrier.own))
-        ask(question) { [unowned self] answer in
+        worker.ask(question) { [unowned self] answer in
             self.barrier = nil
             for session in kept where session.phase == .listening {
                 guard answer == .passed(isInTime: true) else {
@@ -328,28 +328,13 @@ final class SessionKeeper {
         let question = ProxyQuestion(epoch: epoch, .admission(role: role.hexadecimal, since: since))
         questions[question, default: []].append(done)
         guard questions[question]?.count == 1 else { return }
-        ask(question) { [unowned self] answer in
+        worker.ask(question) { [unowned self] answer in
             var admission: Admission?
             if case .admission(let end, let verifier) = answer {
                 admission = Admission(historyEnd: end, verifier: verifier)
             }
             for done in questions.removeValue(forKey: question) ?? [] { done(admission) }
         }
-    }
-
-    /// Asks the primary's agent for a bounded time. The answer is nil when none came.
-    private func ask(_ question: ProxyQuestion, _ answered: @escaping (ProxyAnswer?) -> Void) {
-        let (worker, callback) = (worker, Callback(answered: answered))
-        worker.cancelHandler.loop.post {
-            worker.cancelHandler.ask(question, until: .after(Limit.cancel)) { answer in
-                worker.loop.post { callback.answered(answer) }
-            }
-        }
-    }
-
-    /// `@unchecked Sendable`: made on the worker's thread, and called there.
-    private struct Callback: @unchecked Sendable {
-        let answered: (ProxyAnswer?) -> Void
     }
 
     // MARK: Reporting

@@ -357,7 +357,7 @@ final class Session {
         let needsTLS = followed != nil || greeting != nil
         if byte == UInt8(ascii: "S"), needsTLS || worker.tls.terminates(self) { return shakeHands() }
         if byte == UInt8(ascii: "N") { worker.tls.noteServerWithoutTLS() }
-        if needsTLS { return refuse(.certificateChanged) }
+        if needsTLS { return refuse(.withoutTLS) }
         if isDirectTLS { return passTLSThrough() }
         unread = nil
         guard answerRequest(.encryptionRequest, byte) else { return }

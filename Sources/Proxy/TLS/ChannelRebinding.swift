@@ -154,6 +154,10 @@ extension Refusal {
         message: "the server's TLS certificate changed while this connection was being opened",
         hint: "Try again.")
 
+    /// After this state a client that only prefers TLS tries again without it.
+    static let withoutTLS = Refusal(
+        kind: .noServer, state: "28000", message: "the server no longer accepts TLS connections", hint: nil)
+
     /// This is the error that Postgres itself sends in that case.
     fileprivate static let channelBinding = Refusal(
         kind: .malformed, state: "28000", message: "SCRAM channel binding check failed", hint: nil)

@@ -30,6 +30,18 @@ extension Session {
         guard leg.isEstablished else { return }
         if packet.isCancel { return signal() }
         if let kept { return kept.logIn() }
+        if worker.tls.knows(leg) { return meetClient(behind: leg) }
+        // The operator may have replaced the key a moment ago. A session that passed through for that reason
+        // would stay unread for all its life.
+        wantServer([])
+        worker.ask(ProxyQuestion(epoch: 0, .keys), within: .zero) { [weak self] _ in
+            guard let self, stage == .handshaking, serverTLS === leg else { return }
+            wantServer(.read)
+            meetClient(behind: leg)
+        }
+    }
+
+    private func meetClient(behind leg: TLSLeg) {
         if greeting != nil { return relayLogin() }
         guard let certificate = worker.tls.certificate(of: leg, at: target) else { return handshakeFailed() }
         greet(showing: certificate)

@@ -24,8 +24,9 @@ final class TLSTermination {
     private(set) lazy var room = TLSLeg.Room()
     private lazy var policyFile = WatchedFile<TLSPolicy>(
         worker.options.runtimeDirectory + "/" + TLSPolicy.fileName, TLSPolicy.init)
-    /// A server for whose certificate the proxy has no key is not tried again for a while.
-    private var foreign: (target: ProxyTarget?, until: Deadline)?
+    /// A server for whose certificate the proxy has no key is not tried again for a while, or until the keys
+    /// have changed.
+    private var foreign: (target: ProxyTarget?, keys: ServerKeys?, until: Deadline)?
     private var warning = ThrottledWarning()
 
     init(worker: Worker) { self.worker = worker }
@@ -35,10 +36,14 @@ final class TLSTermination {
         set { worker.cancelHandler.certificates[worker.purpose] = newValue }
     }
 
+    /// The file is missing while the cluster passes all TLS through. The agent reports if it can't write it.
     private var policy: TLSPolicy? {
         do { return try policyFile.value() } catch {
-            warning.log(
-                "the proxy can't terminate TLS, and passes it through to Postgres", [("error", "\(error)")])
+            if Files.exists(policyFile.path) {
+                warning.log(
+                    "the proxy can't terminate TLS, and passes it through to Postgres",
+                    [("error", "\(error)")])
+            }
             return nil
         }
     }
@@ -62,8 +67,9 @@ final class TLSTermination {
             route.terminatesTLS || route.keepsSessions && worker.purpose == .writes && session.arrival == nil,
             let client = session.peer
         else { return false }
-        if let foreign, foreign.target == target, !foreign.until.isPast { return false }
-        return policy?.passes(client) == false
+        guard let policy, !policy.passes(client) else { return false }
+        guard let foreign else { return true }
+        return foreign.target != target || foreign.keys !== policy.keys || foreign.until.isPast
     }
 
     // MARK: Servers
@@ -79,7 +85,12 @@ final class TLSTermination {
     }
 
     func noteForeignCertificate(at target: ProxyTarget?) {
-        (foreign, seen) = ((target, BootClock.now() + Limit.foreignCertificate), nil)
+        if foreign?.target != target, policy != nil {
+            Log.notice(
+                "the proxy passes TLS through, because this node lacks the key of the server's certificate",
+                [("server", target.map { "\($0.address)" } ?? "")])
+        }
+        (foreign, seen) = ((target, policy?.keys, .after(Limit.foreignCertificate)), nil)
     }
 
     func noteServerWithoutTLS() { seen = nil }
@@ -89,7 +100,8 @@ final class TLSTermination {
     /// The certificate that a server has shown a moment ago. With it, a connection that turns out to be no
     /// login costs Postgres nothing.
     func freshCertificate(of target: ProxyTarget, for session: Session) -> ServerCertificate? {
-        guard session.wantsTLS, let seen, seen.server == target, seen.time.elapsed < Limit.freshCertificate,
+        guard session.wantsTLS, worker.purpose == .writes, let seen, seen.server == target,
+            seen.time.elapsed < Limit.freshCertificate,
             isReadHere(session), mayTerminate(session, for: target)
         else { return nil }
         return seen.certificate
@@ -107,8 +119,6 @@ final class TLSTermination {
 
     /// The certificate for a client that is only told why it is refused. No server gets its login.
     var certificateForRefusal: ServerCertificate? {
-        // Without the file the cluster passes all TLS through, which is no reason for a warning.
-        guard let policy = try? policyFile.value() else { return nil }
-        return policy.ownCertificate ?? seen?.certificate
+        policy.flatMap { $0.ownCertificate ?? seen?.certificate }
     }
 }

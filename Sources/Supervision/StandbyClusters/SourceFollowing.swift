@@ -24,8 +24,8 @@ extension Rule {
     static let recordSource = Rule(
         name: "record-source",
         why:
-            "As a routine step, the leader of a standby cluster records the source's timeline history, "
-            + "and the name of the member that replicates from the source.",
+            "As a routine step, a standby cluster records its source's timelines, "
+            + "and which member replicates from the source.",
         applies: { node in
             (node.followsSourceAsLeader || node.leavesFromUnknownTimeline) && node.raft.canPropose
                 && node.nextSourceRecord != nil

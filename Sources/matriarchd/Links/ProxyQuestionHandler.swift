@@ -6,6 +6,7 @@ import Supervision
 /// Answers the proxies' questions about the primary, or forwards them to the primary's agent.
 final class ProxyQuestionHandler: PeerService {
     private let writeProbe: WriteProbe
+    private let keys: ProxyKeyWriter
     private let clients: ClientFinder
     private let audit: CancelAudit
     let barrier: ListenerBarrier
@@ -20,8 +21,9 @@ final class ProxyQuestionHandler: PeerService {
 
     init(
         node: any NodeView, loop: EventLoop, peers: PeerQuestions, clients: ClientFinder,
-        writeProbe: WriteProbe
+        writeProbe: WriteProbe, keys: ProxyKeyWriter
     ) {
+        self.keys = keys
         self.clients = clients
         self.writeProbe = writeProbe
         audit = CancelAudit(finder: clients)
@@ -34,6 +36,7 @@ final class ProxyQuestionHandler: PeerService {
 
     /// Takes a question from this node's proxy, which asks again if it gets no answer.
     func ask(_ question: ProxyQuestion, _ answer: @escaping (ProxyAnswer) -> Void) {
+        if question.subject == .keys { return keys.refresh { answer(.written) } }
         guard let primary = node.document?.primary?.member else { return }
         if primary == node.me { return self.answer(question, answer) }
         peers.ask(primary, question.text) { text in
@@ -47,6 +50,7 @@ final class ProxyQuestionHandler: PeerService {
         else { return }
         let isAlone = !durability.isQuorum && !durability.isJoint
         switch question.subject {
+        case .keys: break
         case .port: answer(.port(node.configuration.peerProxyPort))
         case .client(let process): clients.find(process) { answer(.client($0)) }
         case .alone: answer(.alone(isAlone))

@@ -105,6 +105,7 @@ final class Agent {
         helpers.schedule.tell = { [unowned self] in tell(.scheduled, $0, $1) }
         helpers.clock.onVerdict = { [local] in local.node.observe(.clockDiffers, $0, until: .never) }
         helpers.sessionWatch.tell = { [unowned self] in tell($0, $1, $2) }
+        helpers.proxyKeys.tell = helpers.sessionWatch.tell
         health.readiness.plan = { [local] in local.node.readinessPlan }
         if local.configuration.nodeKind == .data { helpers.checks.watch = health.readiness }
         executor.catalogArchives = helpers.upgrade.catalogArchives.fetch
@@ -148,7 +149,7 @@ final class Agent {
         health.want(node.wantsHealthProbes)
         let standby = node.standbyForReads(within: local.configuration.proxyReadonlyMaximumLag)
         proxyLink?.routeReads(to: standby, others: node.heardStandbys(besides: standby))
-        helpers.sessionWatch.follow(node.document, accepted: node.linkSecurity)
+        helpers.proxyKeys.follow(node.document, accepted: node.linkSecurity)
         if helpers.sessionWatch.takeTurnToCount() { sampleProxy() }
         publisher.publish(node, at: BootClock.now())
         if let document = node.document {
@@ -177,6 +178,7 @@ final class Agent {
         health.readiness.trigger = sampling.readinessTrigger.value
         publisher.publish(local.node, at: BootClock.now())
         sampleProxy()
+        helpers.proxyKeys.refresh()
         helpers.checks.settings?.run()
     }
 

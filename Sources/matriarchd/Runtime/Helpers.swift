@@ -18,6 +18,7 @@ struct Helpers {
     let sessions: SessionsHandler
     let sessionOrders: SessionOrders
     let sessionWatch: SessionWatch
+    let proxyKeys: ProxyKeyWriter
     let certificates: CertificateHandler
     let rotation: RotationHandler
     let accounts: AccountHandler
@@ -38,8 +39,9 @@ struct Helpers {
         peers = PeerQuestions(node: node, loop: loop, sender: sender, journal: journal)
         clock = ClockWatch(node: node, peers: peers)
         peerProxies = PeerProxies(node: node, peers: peers)
+        proxyKeys = ProxyKeyWriter(node: node, loop: loop)
         proxyHandler = ProxyQuestionHandler(
-            node: node, loop: loop, peers: peers, clients: clients, writeProbe: writeProbe)
+            node: node, loop: loop, peers: peers, clients: clients, writeProbe: writeProbe, keys: proxyKeys)
         inquiries = Inquiries(node: node, loop: loop, peers: peers)
         doctor = try Doctor(node: node, loop: loop, peers: peers, network: network)
         checks = ChecksHandler(node: node, loop: loop, peers: peers)
@@ -47,7 +49,7 @@ struct Helpers {
         access = AccessHandler(node: node, loop: loop, peers: peers)
         sessions = SessionsHandler(node: node, loop: loop, peers: peers, clients: clients)
         sessionOrders = SessionOrders(node: node, loop: loop, peers: peers)
-        sessionWatch = SessionWatch(node: node, loop: loop)
+        sessionWatch = SessionWatch(node: node)
         certificates = CertificateHandler(node: node)
         rotation = RotationHandler(node: node)
         accounts = AccountHandler(node: node, loop: loop, peers: peers)

@@ -106,9 +106,52 @@ import Testing
             }
         }
     }
+
+    @Test(.requiresPostgres) func theRecipesOfTheManualWork() async {
+        await #expect(processExitsWith: .success) {
+            onRealPostgres {
+                let a = try Instance("a")
+                try a.found()
+                for name in ["source", "new"] { try a.sql("create database \(name)") }
+                try a.sql("create database bare template template0")
+                try a.run("create view v as \(Self.call)", in: "source")
+
+                try a.shell(try Self.block(under: "Views that call", in: "databases"), target: "bare")
+                try a.dump("source", ["--format=custom"])
+                try a.restore(into: "bare")
+                #expect(try a.run("table v", in: "bare") == "t")
+
+                try a.run(try Self.block(under: "The function `wait_for_lsn`", in: "move-out"), in: "source")
+                #expect(try a.dump("source").contains("CREATE SCHEMA matriarch"))
+
+                let recipe = try Self.block(under: "Dumps that contain the schema", in: "databases")
+                try a.shell(#"pg_dump -Fc -f old.dump "$source"; "# + recipe, target: "new")
+                #expect(try a.run("table v", in: "new") == "t")
+            }
+        }
+    }
+
+    /// The first code block under a heading of the manual.
+    private static func block(under heading: String, in page: String) throws -> String {
+        let text = try Files.readText("\(SourceTree.root)/docs/operate/\(page).md")
+        let section = text[try #require(text.firstRange(of: "# " + heading)).upperBound...]
+        return String(section.split(separator: "```")[1].drop { $0 != "\n" })
+    }
 }
 
 extension Instance {
+    /// Runs commands in which `$source` and `$target` stand for two databases.
+    fileprivate func shell(_ commands: String, target: String) throws {
+        let places = ["source", target].map {
+            postgres.localParameters.merging(["dbname": $0]) { $1 }.asConnectionString
+        }
+        let script = #"PATH="$0:$PATH" source="$1" target="$2"; cd "$3/.."; "# + commands
+        let outcome = try ChildProcess.run(
+            "/bin/sh", ["-ec", script, postgres.binDirectory] + places + [postgres.dataDirectory],
+            until: .after(.seconds(60)))
+        #expect(outcome.exit.isSuccess, "\(outcome)")
+    }
+
     fileprivate var dumpFile: String { postgres.dataDirectory + ".dump" }
 
     @discardableResult
