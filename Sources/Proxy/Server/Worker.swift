@@ -92,7 +92,9 @@ final class Worker: @unchecked Sendable {
         loop.post { [self] in keeper.take(order, done) }
     }
 
-    private var isPackable: Bool { keeper.isAtRest && sessions.values.allSatisfy(\.canBePacked) }
+    private var isPackable: Bool {
+        keeper.isAtRest && tls.handshakes.isIdle && sessions.values.allSatisfy(\.canBePacked)
+    }
 
     /// Calls `done` on the worker's thread with whether all sessions can be packed now.
     func askWhetherPackable(_ done: @escaping @Sendable (Bool) -> Void) {
@@ -133,6 +135,7 @@ final class Worker: @unchecked Sendable {
     func stop() {
         loop.post { [self] in
             for session in Array(sessions.values) { session.end() }
+            tls.handshakes.stop()
             loop.stop()
         }
     }

@@ -8,20 +8,28 @@ extension Session {
         guard let leg = TLSLeg(in: worker.tls.room) else { return handshakeFailed() }
         (serverTLS, stage) = (leg, .handshaking)
         setTimer(.after(Limit.startup)) { $0.serverLost() }
-        continueHandshake(leg, with: Bytes(start: nil, count: 0))
+        continueHandshake(leg, with: [])
     }
 
     func readServerHandshake() {
         guard let server, let serverTLS else { return }
         switch try? Sockets.read(server.fd, into: worker.buffer) {
-        case .bytes(let count): continueHandshake(serverTLS, with: Bytes(rebasing: worker.buffer[..<count]))
+        case .bytes(let count): continueHandshake(serverTLS, with: Array(worker.buffer[..<count]))
         case .wouldBlock: return
         case .closed, nil: serverLost()
         }
     }
 
-    private func continueHandshake(_ leg: TLSLeg, with bytes: Bytes) {
-        let step = leg.decrypt(bytes)
+    private func continueHandshake(_ leg: TLSLeg, with bytes: [UInt8]) {
+        wantServer([])
+        worker.tls.handshakes.step(leg, with: bytes) { [weak self] step in
+            guard let self, serverTLS === leg else { return }
+            wantServer(.read)
+            take(step, of: leg)
+        }
+    }
+
+    private func take(_ step: HandshakeThread.Step, of leg: TLSLeg) {
         guard !step.hasFailed, !step.isClosed, step.plain.isEmpty else { return handshakeFailed() }
         // A socket that has carried so little has room for it.
         guard let server, (try? Sockets.write(server.fd, step.answer)) == .bytes(step.answer.count) else {
@@ -67,7 +75,7 @@ extension Session {
 
     /// Ends TLS in order, unless that would overtake bytes that wait.
     func closeTLS(_ tls: TLSLeg?, on fd: Int32, after pipe: Pipe) {
-        guard let tls, !pipe.isBlocked, !pipe.hasEnded else { return }
+        guard let tls, !tls.isLent, !pipe.isBlocked, !pipe.hasEnded else { return }
         // A peer that misses the alert still sees the close.
         _ = try? Sockets.write(fd, tls.close())
     }

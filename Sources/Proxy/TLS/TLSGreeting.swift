@@ -42,20 +42,32 @@ extension Session {
         if refusal == nil { awaitStartup() }
         wantClient(.read)
         let early = exchange(&received, with: [])
-        if !early.isEmpty { early.withUnsafeBytes(decryptGreeting) }
+        if !early.isEmpty { decryptGreeting(early) }
     }
 
     func readGreeting() {
         switch try? Sockets.read(client.fd, into: worker.buffer) {
-        case .bytes(let count): decryptGreeting(Bytes(rebasing: worker.buffer[..<count]))
+        case .bytes(let count): decryptGreeting(Array(worker.buffer[..<count]))
         case .wouldBlock: return
         case .closed, nil: end()
         }
     }
 
-    private func decryptGreeting(_ bytes: Bytes) {
-        guard let tls = clientTLS, let before = greeting else { return }
-        let step = tls.decrypt(bytes)
+    private func decryptGreeting(_ bytes: [UInt8]) {
+        guard let tls = clientTLS else { return }
+        guard greeting?.hasAnsweredHello == false else {
+            return takeGreeting(bytes.withUnsafeBytes { .init(tls.decrypt($0)) }, from: bytes)
+        }
+        wantClient([])
+        worker.tls.handshakes.step(tls, with: bytes) { [weak self] step in
+            guard let self, clientTLS === tls else { return }
+            wantClient(.read)
+            takeGreeting(step, from: bytes)
+        }
+    }
+
+    private func takeGreeting(_ step: HandshakeThread.Step, from bytes: [UInt8]) {
+        guard let before = greeting else { return }
         if !before.hasAnsweredHello {
             received += bytes
             guard received.count + StartupPacket.sslRequest.count < Limit.handshakeBytes else { return end() }

@@ -26,6 +26,8 @@ final class TLSLeg: @unchecked Sendable {
     let handle: OpaquePointer
     /// That of the worker that has the leg.
     var room: Room
+    /// The `HandshakeThread` is using the leg.
+    var isLent = false
 
     /// A leg to a server.
     convenience init?(in room: Room) { self.init(tls_load() ? tls_connect() : nil, room) }
@@ -57,7 +59,9 @@ final class TLSLeg: @unchecked Sendable {
     }
 
     /// - Parameter bytes: at most `chunkBytes`, as for `encrypt`.
-    func decrypt(_ bytes: Bytes) -> Decrypted {
+    func decrypt(_ bytes: Bytes) -> Decrypted { decrypt(bytes, in: room) }
+
+    func decrypt(_ bytes: Bytes, in room: Room) -> Decrypted {
         var (plain, answer) = (
             tls_output(start: room.plain, count: 0), tls_output(start: room.cipher, count: 0)
         )

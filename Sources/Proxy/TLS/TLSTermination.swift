@@ -22,6 +22,7 @@ final class SeenCertificates: Sendable {
 final class TLSTermination {
     private unowned let worker: Worker
     private(set) lazy var room = TLSLeg.Room()
+    private(set) lazy var handshakes = HandshakeThread(loop: worker.loop)
     private lazy var policyFile = WatchedFile<TLSPolicy>(
         worker.options.runtimeDirectory + "/" + TLSPolicy.fileName, TLSPolicy.init)
     /// A server for whose certificate the proxy has no key is not tried again for a while, or until the keys
