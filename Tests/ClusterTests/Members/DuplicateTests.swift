@@ -22,7 +22,7 @@ extension RealPostgres {
                 try cluster.until(
                     "an alarm names \(clone.address), and the clone knows", within: Arena.timeout
                 ) {
-                    try cluster.nodes[0].command("alarms").output.contains("the machine at \(clone.address) ")
+                    try cluster.nodes[0].command("alarms").output.contains("the machine at \(clone.address),")
                         && clone.command("explain").output.contains("this machine is a copy")
                 }
                 #expect((try? clone.value("select 1")) == nil)

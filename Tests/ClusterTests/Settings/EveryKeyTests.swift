@@ -49,7 +49,8 @@ extension RealPostgres {
                 .reported,
                 [
                     "primary_region": "far", "tls": "off", "tls_names": "db.test", "tuning": "off",
-                    "disk_read_only_at": "90%", "proxy_sessions": "keep", "lease_duration": "9s",
+                    "disk_read_only_at": "90%", "proxy_sessions": "keep", "proxy_tls": "passthrough",
+                    "lease_duration": "9s",
                     "lease_expiry": "stop", "synchronous_mode": "off", "maximum_lag_on_failover": "1MB",
                     "maximum_replay_time": "9s", "operator_role": "boss", "admin_role": "keeper",
                     "replication_role": "copier", "operator_password_file": "@/other.secret",

@@ -334,7 +334,7 @@ import Testing
                 _ = try waitFor("the placeholder is gone") {
                     try b.sql("show synchronous_standby_names") == "" ? true : nil
                 }
-                #expect(b.attempt(plan).reason?.contains("placeholder") == true)
+                #expect(b.attempt(plan).reason?.contains("might not wait for a standby") == true)
                 #expect(b.report.state == .standby)
                 // Configuring takes the setting back, and says so.
                 try b.perform(.configure(b.configuration(asPrimary: false)))

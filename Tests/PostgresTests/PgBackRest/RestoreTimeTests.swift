@@ -42,7 +42,7 @@ import Testing
     }
 
     @Test(arguments: [
-        ("2026-10-25 02:30", "add the UTC offset +02:00 or +01:00"), ("2026-03-29 02:30", "skipped"),
+        ("2026-10-25 02:30", "Add the UTC offset +02:00 or +01:00"), ("2026-03-29 02:30", "skipped"),
         ("2026-02-29 10:00", "no such date"), ("2026-12-18 24:00", "no such date"),
         ("0001-01-01 00:00", "no such date"), ("2026-12-18 14:00 PST", "zone is not understood"),
         ("2026-12-18 14:00+99", "zone is not understood"), ("2026-12-18 2:00 pm", "zone is not understood"),

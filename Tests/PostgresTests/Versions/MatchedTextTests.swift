@@ -20,6 +20,7 @@ import Testing
         "RepositoryContents.swift": [],
         "Pooler.swift": [], "Locales.swift": [], "MachineFacts.swift": [], "RoleMarker.swift": [],
         "RepositoryArguments.swift": [], "YAMLReader.swift": [], "Authority.swift": [],
+        "SessionKeys.swift": [], "TLSPolicy.swift": [],
     ]
     /// These phrases are the C library's, or are put together when they are printed.
     private static let otherPhrases: Set = [
