@@ -71,7 +71,9 @@ extension RealPostgres {
                 let again = try ["--dry-run", "--yes"].map {
                     try primary.command("secret", "rotate", $0).error
                 }
-                #expect(again.allSatisfy { $0.contains(#/have not yet reached/#) }, "\(again)")
+                #expect(
+                    again.allSatisfy { $0.contains(#/(keys have|rotation has) not yet reached/#) }, "\(again)"
+                )
                 #expect(([told] + again).allSatisfy { !$0.contains("member remove") }, "\(told) \(again)")
             }
         }

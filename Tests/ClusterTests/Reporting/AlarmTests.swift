@@ -70,7 +70,8 @@ extension RealPostgres {
             let events = try primary.order("events").output
             #expect(events.contains("at least") && events.contains("no data changes"), "\(events)")
             // The rewind names its cause, and that nothing was lost. No other event speaks of diverged WAL.
-            let rest = events.replacing(#/its WAL has diverged: it ends|diverged WAL contained no/#, with: "")
+            let rest = events.replacing(
+                #/its WAL has diverged: it ends|diverged WAL of \S+ contained no/#, with: "")
             #expect(!rest.contains("diverged") && !rest.contains("stopped responding"), "\(events)")
             #expect(pager.calls == [])
         }
