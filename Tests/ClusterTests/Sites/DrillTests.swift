@@ -196,7 +196,8 @@ extension RealPostgres {
                 if losesFirst { try sites.nameSource(of: lost) }
                 try lost.nodes[0].returnPower()
                 try lost.until("it says why it is closed", within: Arena.timeout) {
-                    try lost.nodes[0].command("explain").output.contains("this cluster refuses writes")
+                    try lost.nodes[0].command("explain").output.contains(
+                        #/this (cluster|former primary site) refuses writes/#)
                 }
                 #expect(try !lost.nodes[0].view().writable)
                 try lost.until("it refuses clients instead of holding them", within: Arena.timeout) {
