@@ -66,7 +66,7 @@ struct IdleBench {
         try until("each database was tried once", within: .seconds(900)) {
             _ = try primary.command("status", "--check", within: .seconds(120))
             let tours = try primary.command("checks", "--json").output.matches(
-                of: #/in (\d{3}) of \1 databases/#)
+                of: #/databases checked so far \((\d{3}) of \1\)/#)
             return tours.count == cluster.nodes.count
         }
         let files = try primary.value("select count(*) from pg_database, pg_ls_dir('base/' || oid)") ?? ""
