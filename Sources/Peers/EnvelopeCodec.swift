@@ -1,5 +1,6 @@
 import Consensus
 import FoundationEssentials
+import Platform
 public import Supervision
 
 /// Envelopes as the bytes of frames: JSON, so that a version can add fields which the one before passes over.
@@ -22,27 +23,9 @@ public enum EnvelopeCodec {
         guard bytes.count <= maxBytes else { throw .tooLarge(bytes.count) }
         do {
             return try JSONDecoder().decode(Envelope.self, from: Data(bytes))
-        } catch let error as DecodingError {
-            throw .unreadable(explanation(of: error))
         } catch {
-            throw .unreadable("\(error)")
+            throw .unreadable(DecodingFailure.explanation(of: error))
         }
-    }
-
-    /// Where in the message, and what; never the message itself, which may hold passwords.
-    private static func explanation(of error: DecodingError) -> String {
-        switch error {
-        case .keyNotFound(let key, let context): "\(path(context)) has no \(key.stringValue)"
-        case .typeMismatch(let type, let context): "\(path(context)) is not of type \(type)"
-        case .valueNotFound(let type, let context): "\(path(context)) is null instead of a \(type)"
-        case .dataCorrupted(let context): "\(path(context)) cannot be understood"
-        @unknown default: "the data is not a Matriarch peer message"
-        }
-    }
-
-    private static func path(_ context: DecodingError.Context) -> String {
-        let keys = context.codingPath.map(\.stringValue)
-        return keys.isEmpty ? "the message" : keys.joined(separator: ".")
     }
 }
 

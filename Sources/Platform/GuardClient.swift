@@ -256,7 +256,7 @@ public final class GuardLink {
         switch packet {
         case .event(let event): onEvent(event)
         case .answer(let answer):
-            if pending.isEmpty { return lose(.garbled("an answer without a request: \(answer)")) }
+            if pending.isEmpty { return lose(.garbled("an answer, although no request was pending")) }
             let first = pending.removeFirst()
             loop.cancel(first.timer)
             first.completion(.success(answer))

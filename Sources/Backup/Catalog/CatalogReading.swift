@@ -224,6 +224,9 @@ private struct CatalogReading {
         do {
             return try JSONDecoder().decode([String: Entry].self, from: Data(json.utf8)).values
                 .compactMap(\.time).min()
-        } catch { throw BackupError("the output of pgbackrest repo-ls can't be read: \(error)") }
+        } catch {
+            let why = DecodingFailure.explanation(of: error)
+            throw BackupError("the output of pgbackrest repo-ls can't be read: \(why)")
+        }
     }
 }

@@ -14,7 +14,7 @@ struct ExplainView {
         }
         if !alarms.isEmpty { lines += ProblemsView(problems: alarms, screen: screen).lines + [""] }
         if !told.members.isEmpty {
-            if !isAboutOne { lines.append("Members that could be promoted now") }
+            lines.append("Could the member be promoted now?")
             lines += rows(told.members.map { ($0.name, verdict($0), isAboutOne ? details($0) : reasons($0)) })
         }
         if !told.losses.isEmpty {
@@ -49,10 +49,10 @@ struct ExplainView {
 
     private func details(_ member: Explanation.Candidate) -> [String] {
         var lines = reasons(member)
-        if let waitsFor = member.waitsFor { lines.append("reports: \(waitsFor)") }
+        if let waitsFor = member.waitsFor { lines.append("status from its agent: \(waitsFor)") }
         if let rule = member.rule {
             lines.append(
-                "rule \(rule): "
+                "current step of its agent (rule \(rule)): "
                     + (member.ruleWhy
                         ?? "no description; this member may run a newer version of Matriarch than "
                         + "the agent that answered this command"))

@@ -22,7 +22,8 @@ struct ReleaseMark: Codable {
         let bytes = try Files.readAll(path, limit: 2 * TwoSlotFile.payloadLimit)
         do { return try JSONDecoder().decode(ReleaseMark.self, from: Data(bytes)) } catch {
             throw StartError(
-                "\(path), the file that marks this node as released from Matriarch, is damaged: \(error)")
+                "\(path), the file that marks this node as released from Matriarch, is damaged: "
+                    + DecodingFailure.explanation(of: error))
         }
     }
 

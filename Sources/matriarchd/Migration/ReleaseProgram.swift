@@ -92,7 +92,11 @@ struct ReleaseProgram {
         guard case .loaded(let bytes, _, _) = try file.load() else {
             throw StartError("the state in \(directory) is damaged, so this node's role is not known")
         }
-        let state = try JSONDecoder().decode(DurableState.self, from: Data(bytes))
+        let state: DurableState
+        do { state = try JSONDecoder().decode(DurableState.self, from: Data(bytes)) } catch {
+            let why = DecodingFailure.explanation(of: error)
+            throw StartError("the state in \(directory) can't be read by this matriarchd: \(why)")
+        }
         guard state.member.name == configuration.nodeName else {
             throw StartError(
                 "the state in \(directory) belongs to node_name = '\(state.member)', but this node is "

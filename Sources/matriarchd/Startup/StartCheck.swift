@@ -113,8 +113,9 @@ extension Configuration {
                 state = try JSONDecoder().decode(DurableState.self, from: Data(bytes))
             }
         } catch {
+            let why = DecodingFailure.explanation(of: error)
             throw error as? StartError
-                ?? StartError("\(name) can't be read by matriarchd \(Release.version): \(error)")
+                ?? StartError("\(name) can't be read by matriarchd \(Release.version): \(why)")
         }
         guard state.member.name == nodeName else {
             throw StartError(

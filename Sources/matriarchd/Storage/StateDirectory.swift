@@ -110,8 +110,9 @@ struct StateDirectory {
     private func decode(_ bytes: [UInt8]) throws -> DurableState {
         do { return try JSONDecoder().decode(DurableState.self, from: Data(bytes)) } catch {
             throw StartError(
-                "the state in \(path) is intact, but this matriarchd can't read its format (\(error)). If "
-                    + "it was written by a newer matriarchd, install that version"
+                "the state in \(path) is intact, but this matriarchd can't read its format "
+                    + "(\(DecodingFailure.explanation(of: error))). If it was written by a newer matriarchd, "
+                    + "install that version"
             )
         }
     }
