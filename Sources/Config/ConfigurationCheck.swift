@@ -98,13 +98,15 @@ struct ConfigurationCheck {
                 try Setting.named("node_name")?.take(configuration.nodeName, &probe)
             } catch {
                 let problem =
-                    "the host name cannot be used as the node name (\(error.problem)); set node_name"
+                    "node_name is not set, and the host name cannot be used as the node name "
+                    + "(\(error.problem)). Set node_name"
                 found.append(contradiction(["node_name"], problem))
             }
         }
         if configuration.nodeAddress.isEmpty {
             let problem =
-                "this machine has only a loopback address; set an address that other members can reach"
+                "node_address is not set, and this machine has only a loopback address. "
+                + "Set node_address to an address that other members can reach"
             found.append(contradiction(["node_address"], problem))
         }
         if configuration.postgresBinDirectory.isEmpty, configuration.nodeKind == .data {

@@ -92,10 +92,17 @@ public struct Setting: Sendable {
                 + "matriarchd). The agent restarts itself, and Postgres keeps running."
         case .nodeRestart: "To apply a change, restart the agent and Postgres (systemctl restart matriarchd)."
         case .joining: "The value cannot be changed after the node has joined the cluster."
+        case .creation where key == "primary_region":
+            "Applies to the whole cluster. This setting is used only when the cluster is created. "
+                + "To change the primary region later, run `matriarch region move REGION`."
+        case .creation where key == "operator_password_file":
+            "Applies to the whole cluster. This setting is used only when the cluster is created. "
+                + "To change the password later, run `matriarch password rotate operator`."
+        case .creation where key == "replication_password_file":
+            "Applies to the whole cluster. This setting is used only when the cluster is created. "
+                + "To change the password later, run `matriarch password rotate replication`."
         case .creation:
-            "Applies to the whole cluster. The value in the file is used only when the cluster is created; "
-                + "editing the file later has no effect. Only the primary region and the passwords "
-                + "can be changed later, with the commands `region move` and `password rotate`."
+            "Applies to the whole cluster. The value cannot be changed after the cluster is created."
         case .shared:
             "Applies to the whole cluster. The value in the file is used only when the cluster is created; "
                 + "to change it later, run `matriarch config set KEY=VALUE`."

@@ -11,7 +11,10 @@ public struct SettingChange: Hashable, Sendable, CustomStringConvertible {
         switch change {
         case .reload: return values + ", applied"
         case .restart: return values + ", pending: needs a restart of matriarchd"
-        case .nodeRestart: return values + ", pending: needs a restart of the node"
+        case .nodeRestart:
+            // The Ansible role looks for "needs a restart of the node".
+            return values + ", pending: needs a restart of the node's agent and Postgres "
+                + "(systemctl restart matriarchd)"
         case .joining: return values + ", ignored: cannot be changed after the node has joined"
         case .shared: return values + ", ignored: change it with `matriarch config set KEY=VALUE`"
         case .creation: return values + ", ignored: this setting applies only when the cluster is created"
@@ -27,7 +30,8 @@ public struct SettingChange: Hashable, Sendable, CustomStringConvertible {
         case .shared: "matriarch config set \(key)=…"
         case .creation where key == "primary_region": "matriarch region move \(new)"
         case .creation where key.hasSuffix("_password_file"): "matriarch password rotate"
-        case .creation, .joining: "this setting cannot be changed: put the previous value back"
+        case .creation, .joining:
+            "this setting cannot be changed, so the new value will never apply: put the previous value back"
         }
     }
 }

@@ -44,8 +44,9 @@ extension Setting {
             change: .nodeRestart,
             help: """
                 How long the guard (matriarch-guard) may be unresponsive before watchdog_device resets the \
-                machine. The cluster's lease_duration must be longer than this timeout: by at least 2s for a \
-                timeout below 8s, by 3s from 8s, by 4s from 16s, and so on.
+                machine. The cluster's lease_duration must be at least 2s longer than this timeout, so a \
+                timeout of 3s needs a lease_duration of 5s or more. Add another 1s for every full 8s of the \
+                timeout.
                 """),
         Setting(
             "synchronous_mode", \.synchronousMode, .choice, in: .failover, change: .shared,
@@ -87,10 +88,10 @@ extension Setting {
             "stop_timeout", \.stopTimeout, .duration(.seconds(1)...(.seconds(3600))), in: .failover,
             change: .reload,
             help: """
-                How long a planned shutdown of Postgres may take before Postgres is killed. The limit is \
-                extended before pg_rewind, during an upgrade, and when a primary stops without another \
-                member taking over. In these cases, Postgres is not killed while its shutdown checkpoint \
-                makes progress.
+                How long a planned shutdown of Postgres may take before Postgres is killed. Three kinds of \
+                shutdown may take longer, for as long as the shutdown checkpoint makes progress: a shutdown \
+                before pg_rewind, a shutdown during an upgrade, and the shutdown of a primary when no other \
+                member takes over.
                 """),
         Setting(
             "cold_start_wait", \.coldStartWait, .duration(.zero...(.seconds(3600))), in: .failover,
@@ -145,14 +146,14 @@ extension Setting {
         Setting(
             "hang_failover", \.hangFailover, .choice, in: .failover, change: .reload,
             help: """
-                Whether to fail over when the primary's Postgres or disk hangs. With 'on', the hung primary \
-                is stopped (fenced) and a standby is promoted. The newest commits may then be lost, up to \
-                maximum_lag_on_failover. With 'off', Matriarch only raises an alarm. This setting applies \
-                only to asynchronous replication. When synchronous_mode is 'quorum' or 'quorum_strict', no \
-                commits can be lost, so Matriarch acts as with 'on'. In any mode, a hung primary is not \
-                replaced if no other member can take over, if the cluster is paused, or if earlier failovers \
-                did not fix the problem. The cluster uses the value on the current primary, so set the same \
-                value on all members.
+                Whether to fail over when the primary's Postgres or disk hangs and replication is \
+                asynchronous. With 'on', the hung primary is stopped (fenced) and a standby is promoted. The \
+                newest commits may then be lost, up to maximum_lag_on_failover. With 'off', Matriarch only \
+                raises an alarm. When synchronous_mode is 'quorum' or 'quorum_strict', this setting is \
+                ignored: Matriarch fails over even with 'off', because no acknowledged commits can be lost. \
+                In any mode, a hung primary is not replaced if no other member can take over, if the cluster \
+                is paused, or if earlier failovers did not fix the problem. The cluster uses the value on \
+                the current primary, so set the same value on all members.
                 """),
         Setting(
             "cascade", \.cascade, .choice, in: .failover, change: .reload,

@@ -14,9 +14,8 @@ extension Setting {
             default: "the region of the node that creates the cluster", example: "iad",
             defaultVariables: ["PRIMARY_REGION"],
             help: """
-                The region whose members can vote and become the primary. The value in this file is used \
-                only to create the cluster. If you edit it later, the agent reports the difference and \
-                ignores the new value. To change the primary region, use 'matriarch region move'.
+                The region whose members can vote and become the primary. If you edit this setting after the \
+                cluster is created, the agent reports the difference and ignores the new value.
                 """),
         Setting(
             "peers", \.peers, .peers, in: .cluster, change: .restart,
@@ -116,11 +115,13 @@ extension Setting {
             help: """
                 What the proxy does with the TLS connections of clients. With 'terminate', the proxy \
                 decrypts each connection and opens its own TLS connection to Postgres. With 'passthrough', \
-                the proxy relays the encrypted bytes, which takes less CPU time. But the proxy cannot see \
-                which session an encrypted cancel request is for. To protect commits, it therefore delays \
-                replies in all sessions during such a cancel. If proxy_sessions is 'keep', the proxy \
-                decrypts even with 'passthrough'. A change applies to new connections. A cluster that was \
-                created before release 0.6 has 'passthrough'.
+                the proxy relays the encrypted bytes, which takes less CPU time. The drawback of \
+                'passthrough' is that an encrypted cancel request can delay replies in all sessions. A \
+                cancel can make Postgres report a commit that the synchronous standbys do not have yet. The \
+                proxy cannot see which session is being cancelled, so it holds back replies until the \
+                standbys have the commits. If proxy_sessions is 'keep', the proxy decrypts even with \
+                'passthrough'. A change applies to new connections. A cluster that was created before \
+                release 0.6 has 'passthrough'.
                 """),
         Setting(
             "proxy_sessions", \.proxySessions, .choice, in: .cluster, change: .shared, since: "0.4",
@@ -135,11 +136,12 @@ extension Setting {
         Setting(
             "replication_certificates", \.replicationCertificates, .choice, in: .cluster, change: .restart,
             help: """
-                An alternative to tls = 'on' that authenticates replication connections with the members' \
-                certificates. It has no effect on Postgres while tls is 'on'. With 'require', WAL streaming \
-                and base backups need TLS and a member's certificate. Applications then also see this node's \
-                certificate, instead of the one in ssl_cert_file. With 'offer', the node presents its \
-                certificate but still accepts replication by password, so it works with both 'off' and \
+                Whether replication connections authenticate with the members' certificates in a cluster \
+                with tls = 'off'. With tls = 'on' you do not need this setting, because replication already \
+                uses certificates. With 'require', WAL streaming and base backups need TLS and a member's \
+                certificate. Postgres can present only one certificate, so applications then also see the \
+                member's certificate instead of the one in ssl_cert_file. With 'offer', the node presents \
+                its certificate but still accepts replication by password, so it works with both 'off' and \
                 'require' nodes. The certificates are derived from the cluster secret, unless tls_ca_file is \
                 set. To change the setting in a running cluster, first set 'offer' on every node, one at a \
                 time. Then set the final value.
@@ -414,9 +416,9 @@ extension Setting {
             help: """
                 A file (mode 0600) that contains the password of operator_role. The cluster takes the \
                 password from this file only when the cluster is created. Members that join later get the \
-                password from the cluster, and warn if their file differs. To change the password, use \
-                'matriarch password rotate', which does not update this file. Instead of using a file, you \
-                can put the password in the environment variable OPERATOR_PASSWORD.
+                password from the cluster, and warn if their file differs. A later change of the password \
+                does not update this file. Instead of using a file, you can put the password in the \
+                environment variable OPERATOR_PASSWORD.
                 """),
         Setting(
             "replication_password_file", \.replicationPasswordFile, SettingKind<String>.path.orUnset,

@@ -33,7 +33,7 @@ public struct RepositoryNote: Hashable, Codable, Sendable {
     init(_ json: String) throws(BackupError) {
         do { self = try JSONDecoder().decode(Self.self, from: Data(json.utf8)) } catch {
             let why = DecodingFailure.explanation(of: error)
-            throw BackupError("Matriarch's file \(Self.name) in the backup repository is damaged (\(why))")
+            throw BackupError("Matriarch's file \(Self.name) in the backup repository is damaged: \(why)")
         }
     }
 

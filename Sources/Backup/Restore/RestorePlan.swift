@@ -158,9 +158,8 @@ private struct Chooser {
 
     private func refusal(_ what: String, nearest: String) -> BackupError {
         let reasons = [catalog.gaps.last?.description, mark?.failure].compactMap { $0 }.map { "; " + $0 }
+        let middle = reasons.isEmpty ? ": the" : reasons.joined() + ". The"
         return BackupError(
-            "a restore to \(what) is not possible: the nearest possible target is \(nearest)"
-                + reasons.joined()
-        )
+            "a restore to \(what) is not possible\(middle) nearest possible target is \(nearest)")
     }
 }

@@ -104,8 +104,8 @@ struct RestoreReplay {
         var order = CommitOrder(target: target, lastRestored: lastCommit ?? plan.consistentAt)
         do { try UnrestoredWAL(restore).read(into: &order, isWanted) } catch {
             return order.warning
-                ?? "could not verify that all transactions up to the target "
-                + "time were restored: \(error)"
+                ?? "could not verify that all transactions up to the target time were restored. Check that "
+                + "the restored data has the last changes that you expect. Verification failed with: \(error)"
         }
         return order.warning
     }

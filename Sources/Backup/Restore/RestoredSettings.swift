@@ -98,7 +98,8 @@ struct RestoredSettings {
         let line = SettingLine.text(of: [SettingLine(name, String(limit))])
         _ = try Files.append(instance.data(ClusterSettingsFile.name), line)
         return [
-            "\(name) was raised to \(limit), because the restored data has \(count) prepared transactions"
+            "the restored data has \(count) prepared transactions, more than its settings allowed. "
+                + "\(name) was raised to \(limit), the value that the restore used to replay WAL"
         ]
     }
 }

@@ -16,7 +16,9 @@ struct UnrestoredWAL {
             try ControlData.read(restore.instance), WALDirectory(restore.instance.dataDirectory)
         )
         guard let start = wal.history(control.timeline)?.start else {
-            throw BackupError("the restored data has no history file of timeline \(control.timeline)")
+            throw BackupError(
+                "the restored data has no history file of timeline \(control.timeline), "
+                    + "which would show where WAL replay ended")
         }
         (self.restore, self.start, segmentBytes) = (restore, start, control.segmentBytes)
         history = wal.history(restore.plan.timeline) ?? TimelineHistory(parsing: "")

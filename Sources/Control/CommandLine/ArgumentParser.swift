@@ -67,7 +67,7 @@ public enum ArgumentParser {
             return .help(HelpText.help(for: entry))
         }
         if let flag = given.first(where: { entry.flag($0.name) == nil }) {
-            throw usage("--\(flag.name): '\(typed)' has no such flag", entry)
+            throw usage("--\(flag.name): '\(typed)' has no such flag", typed)
         }
         var rest = extra + beyond
         let taken = entry.operand.map { $0.isRepeated ? rest.count : min(rest.count, 1) } ?? 0
@@ -76,15 +76,15 @@ public enum ArgumentParser {
             entry.operand?.isRepeated == true
         {
             let beginning = broken.prefix { !$0.isNewline }
-            throw usage("'\(beginning)…' has a line break in it: write it on one line", entry)
+            throw usage("'\(beginning)…' has a line break in it: write it on one line", typed)
         }
         let word = taken == 0 ? nil : rest.prefix(taken).joined(separator: "\n")
         rest.removeFirst(taken)
         if let surplus = rest.first, !entry.takesRest {
-            throw usage("unexpected argument '\(surplus)' for '\(typed)'", entry)
+            throw usage("unexpected argument '\(surplus)' for '\(typed)'", typed)
         }
         if let operand = entry.operand, operand.isRequired, word?.isEmpty ?? true {
-            throw usage("\(typed): \(operand.value) is missing", entry)
+            throw usage("\(typed): \(operand.value) is missing", typed)
         }
         var invocation = try invocation(entry, typed, given)
         if let operand = entry.operand { invocation.arguments[operand.key] = word }
@@ -168,22 +168,22 @@ public enum ArgumentParser {
         var arguments: Arguments = [:]
         for flag in given {
             guard let known = entry.flag(flag.name) else { continue }
-            if known.value == nil, flag.value != nil { throw usage("--\(flag.name): takes no value", entry) }
-            if flag.value == "" { throw usage("--\(flag.name): the value is empty", entry) }
+            if known.value == nil, flag.value != nil { throw usage("--\(flag.name): takes no value", typed) }
+            if flag.value == "" { throw usage("--\(flag.name): the value is empty", typed) }
             if known.isRepeated, let value = flag.value {
                 if value.unicodeScalars.contains("\n") {
-                    throw usage("--\(flag.name): the value must not contain a line break", entry)
+                    throw usage("--\(flag.name): the value must not contain a line break", typed)
                 }
                 arguments[known.id] = (arguments[known.id].map { $0 + "\n" } ?? "") + value
             } else if arguments.updateValue(flag.value ?? "true", forKey: known.id) != nil {
-                throw usage("--\(flag.name): is given twice", entry)
+                throw usage("--\(flag.name): is given twice", typed)
             }
         }
         let config = arguments.removeValue(forKey: .config)
         return Invocation(entry: entry, typedName: typed, arguments: arguments, config: config)
     }
 
-    private static func usage(_ problem: String, _ entry: CommandEntry) -> UsageError {
-        UsageError(description: "\(problem)\n\(HelpText.pointer(for: entry))")
+    private static func usage(_ problem: String, _ typed: String) -> UsageError {
+        UsageError(description: "\(problem)\nsee: matriarch \(typed) --help")
     }
 }

@@ -10,9 +10,11 @@ extension CommandTable {
                 that this cluster has all of the source's WAL up to that shutdown, and that no host of the
                 source may still accept writes. It prints the time of the source's shutdown.
 
-                The command is refused if a check fails. It is also refused if this cluster's leader has
-                changed, restarted its agent or lost sight of the source since the shutdown. With --force, it
-                shows what will be lost and asks for confirmation.
+                The command is refused if a check fails. It is also refused if the source could have run
+                again unnoticed after its shutdown. To rule that out, this cluster's leader keeps checking
+                the source's hosts. A change of leader, a restart of the leader's agent or a network failure
+                interrupts those checks. With --force, the command shows what will be lost and asks for
+                confirmation.
 
                 You can also use this command to undo `matriarch cluster demote`, if the other site has not
                 been promoted.

@@ -170,6 +170,9 @@ public enum CommandTable {
                 failover is waiting for. It prints each step as it happens. Only a healthy member of the
                 primary region can become the primary.
 
+                You can schedule a switchover with --at. With --abort, you can cancel a switchover until it
+                begins to make new client connections wait.
+
                 With asynchronous replication, even an automatic failover can lose the newest commits. If no
                 standby is promoted because acknowledged commits could be lost, --force promotes one anyway.
                 The command then shows what may be lost and asks for confirmation. Even with --force, a
@@ -179,11 +182,9 @@ public enum CommandTable {
             flags: [
                 target,
                 CommandFlag(.region, "REGION", help: "the same as `matriarch region move REGION`"),
-                at,
                 CommandFlag(
-                    .abort,
-                    help: "cancel a switchover that is scheduled, or that has not yet paused the clients"
-                ),
+                    .at, "TIME", help: "schedule a switchover for '2026-12-18 02:00', '02:00' or 'in 2h'"),
+                CommandFlag(.abort, help: "cancel a scheduled switchover, or one that has only just begun"),
                 dryRun, CommandFlag(.force, help: "promote a standby even if commits may be lost"), yes,
                 noWait,
             ],
