@@ -27,8 +27,8 @@ extension Metric {
         ) { scrape in scrape.seconds(until: scrape.report.leaseUntil) },
         Metric(
             "matriarch_lease_renewal_gap_seconds", .histogram,
-            "Measured time between lease renewals while this node is the primary. The primary stops "
-                + "accepting writes before a gap reaches lease_duration.",
+            "Measured time between lease renewals while this node is the primary. If a gap comes "
+                + "close to lease_duration, the primary stops accepting writes.",
             labels: []
         ) { $0.report.renewalGaps?.samples() ?? [] },
         Metric("pg_up", .gauge, "1 while the local Postgres answers the agent's queries.") { scrape in

@@ -16,7 +16,9 @@ extension Translation {
         var lines = [
             Line(
                 key: "proxy_port", value: "\(proxy)",
-                comment: "\(clients.key), so that clients keep their port")
+                comment:
+                    "Taken from \(clients.key). Clients keep using this port, which the proxy takes over "
+                    + "from Postgres")
         ]
         var taken = [proxy]
         var others = [
@@ -27,7 +29,7 @@ extension Translation {
             lines.append(
                 Line(
                     key: "http_port", value: "\(port)",
-                    comment: "\(checks.key), so that health checks keep their port"))
+                    comment: "Taken from \(checks.key), so that health checks can keep using this port"))
             taken.append(port)
             others.removeLast()
         }
@@ -55,8 +57,9 @@ extension Translation {
         guard host == "localhost" || host == "::1" || host.hasPrefix("127.") else { return }
         remark(
             .attention, key,
-            "Other machines cannot reach a loopback address. If several members run on one machine, "
-                + "each needs its own ports, state_directory and runtime_directory.")
+            "This is a loopback address, which other machines cannot reach. If the members run on "
+                + "separate machines, set node_address to an address that they can reach. If they share "
+                + "one machine, give each its own ports, state_directory and runtime_directory.")
     }
 
     /// matriarchd refuses peers without the secret, so they stay a comment until this machine has it.
@@ -76,7 +79,7 @@ extension Translation {
                 "peers", isKnown ? others : "",
                 "REQUIRED on a standby, together with cluster_secret_file. List the other members' "
                     + "addresses"
-                    + (isKnown ? " (\(origin))" : ""))
+                    + (isKnown ? ". Check the value below, which is a guess based on \(origin)" : ""))
         }
         suggest(
             "bootstrap_expect", "1",
@@ -90,7 +93,8 @@ extension Translation {
             .attention, origin,
             "Protection against data loss may become WEAKER. Matriarch chooses the synchronous "
                 + "standbys itself, and a commit waits for half of the standbys in the primary's region, "
-                + "rounded up. Check whether your commits now wait for more standbys, or for specific ones.")
+                + "rounded up. That is weaker if your existing setting requires more standbys, or specific "
+                + "ones.")
         noteFirstStandby()
     }
 
@@ -113,8 +117,8 @@ extension Translation {
     mutating func keepReplicationRole(_ name: String?, of key: String) {
         remark(
             .needless, key,
-            "Matriarch replicates with its own role (the setting replication_role). Your existing "
-                + "replication role is kept: drop it after the migration.")
+            "Matriarch replicates with its own role (the setting replication_role). It does not drop "
+                + "your existing replication role; you can drop that role after the migration.")
         guard name == Configuration.standard.replicationRole else { return }
         set(
             "replication_role", "matriarch_replication",

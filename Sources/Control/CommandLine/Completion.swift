@@ -48,7 +48,7 @@ enum Completion {
             return "        '\(name)' | '\(name) '*) next=\"\(words)\(operand)\" ;;\n"
         }
         return """
-            # Completion of matriarch for bash, made from its table of commands.
+            # Tab completion for the matriarch command in bash. This script is generated.
             _matriarch_members() { \(members); }
 
             _matriarch() {
@@ -96,7 +96,7 @@ enum Completion {
         let first = firstWords.map { ($0, summary(of: $0)) }
         return """
             #compdef matriarch
-            # Completion of matriarch for zsh, made from its table of commands.
+            # Tab completion for the matriarch command in zsh. This script is generated.
             _matriarch_members() { compadd -- $(\(members)) }
 
             _matriarch_next() {
@@ -156,7 +156,7 @@ enum Completion {
                 }
         }
         return """
-            # Completion of matriarch for fish, made from its table of commands.
+            # Tab completion for the matriarch command in fish. This script is generated.
             function __matriarch_members; \(Completion.members); end
 
             # The words before the cursor without flags, in one line.

@@ -4,9 +4,9 @@ enum ForeignCommandTable {
     static let all = adding(patroniFlags, to: patroni) + adding(repmgrFlags, to: repmgr) + [logs]
 
     static let settingsAdvice = """
-        use matriarch config set KEY=VALUE to change Postgres settings, lease_duration (Patroni's ttl), \
-        synchronous_mode (off, quorum, quorum_strict) or maximum_lag_on_failover. To change pg_hba rules, \
-        use matriarch access set FILE
+        to change a setting, use `matriarch config set KEY=VALUE`. KEY can be a Postgres setting, or a \
+        Matriarch setting such as synchronous_mode, maximum_lag_on_failover or lease_duration (which \
+        replaces Patroni's ttl). To change pg_hba rules, use `matriarch access set FILE`
         """
 
     private static func adding(_ flags: [ForeignCommand.Flag], to foreignCommands: [ForeignCommand])
@@ -21,14 +21,15 @@ enum ForeignCommandTable {
 
     /// The other tool's file or address may lead to another cluster than this machine's.
     private static let local = ForeignCommand.Flag.Effect.refused(
-        "omit this flag: matriarch always connects to the agent on this machine. If "
-            + "matriarch.conf is not in the default place, use --config FILE")
+        "The matriarch command always connects to the agent on this machine. If matriarch.conf is "
+            + "not in the default place, use --config FILE")
 
     private static let logs = ForeignCommand(
         "logs",
         advice: """
-            use: matriarch events (history of the cluster), journalctl -u matriarchd (agent's log), \
-            journalctl -u matriarch-guard (server log)
+            there is no such command. Use `matriarch events` for the cluster's history, \
+            `journalctl -u matriarchd` for the agent's log, or `journalctl -u matriarch-guard` for the \
+            server log
             """)
 
     // MARK: patronictl
@@ -36,18 +37,21 @@ enum ForeignCommandTable {
     private static let patroniFlags = [
         ForeignCommand.Flag("-c --config-file -d --dcs-url --dcs =", local),
         ForeignCommand.Flag("-k --insecure", .ignored),
-        ForeignCommand.Flag("--group =", .refused("omit this flag: Matriarch has no Citus groups")),
+        ForeignCommand.Flag("--group =", .refused("Matriarch has no Citus groups")),
     ]
 
     private static let format = ForeignCommand.Flag(
-        "-f --format =", .choice(["json": ["--json"], "pretty": []], otherwise: "use: --json"))
+        "-f --format =",
+        .choice(
+            ["json": ["--json"], "pretty": []],
+            otherwise: "this format is not supported. For JSON, use --json"))
     private static let watch = ForeignCommand.Flag("-W -w --watch", .watch)
     private static let unasked = ForeignCommand.Flag("--force", .ignored)
     private static let wait = ForeignCommand.Flag("--wait", .ignored)
     private static let scheduled = ForeignCommand.Flag("--scheduled =", .scheduled)
     private static let byName = ForeignCommand.Flag.Effect.refused(
-        "omit this flag: name the member to restart, or use --rolling to restart all members; "
-            + "`matriarch status` shows roles and pending restarts")
+        "Name the member to restart, or use --rolling to restart all members. `matriarch status` "
+            + "shows roles and pending restarts")
 
     private static let handOver = [
         ForeignCommand.Flag("--candidate =", .becomes(.to)),
@@ -82,7 +86,9 @@ enum ForeignCommandTable {
                 ForeignCommand.Flag("-r --role --pg-version =", byName),
                 ForeignCommand.Flag(
                     "--timeout =",
-                    .refused("omit this flag: the setting stop_timeout limits the shutdown time")),
+                    .refused(
+                        "To limit how long the shutdown of Postgres may take, use the setting "
+                            + "stop_timeout")),
             ]),
         ForeignCommand(
             "reinit", runs: "reinit", .clusterAndNode,
@@ -90,12 +96,17 @@ enum ForeignCommandTable {
                 unasked, wait,
                 ForeignCommand.Flag(
                     "--from-leader",
-                    .refused("omit this flag: the tag clonefrom selects the member to clone from")),
+                    .refused(
+                        "To choose a standby to clone from, add clonefrom to the setting tags in "
+                            + "that standby's matriarch.conf")),
             ]),
         ForeignCommand(
             "flush", runs: "--abort", .flush,
             flags: [
-                unasked, ForeignCommand.Flag("-r --role =", .refused("use: matriarch restart NODE --abort")),
+                unasked,
+                ForeignCommand.Flag(
+                    "-r --role =",
+                    .refused("To cancel a member's scheduled restart, use `matriarch restart NODE --abort`")),
             ]),
         ForeignCommand("pause", runs: "pause", .cluster, flags: [wait]),
         ForeignCommand("resume", runs: "resume", .cluster, flags: [wait]),
@@ -108,27 +119,34 @@ enum ForeignCommandTable {
                         [
                             "leader": [], "primary": [], "master": [], "replica": ["--readonly"],
                             "standby": ["--readonly"], "any": ["--readonly"],
-                        ], otherwise: "use: matriarch url, or matriarch url --readonly")),
+                        ],
+                        otherwise: "this role is not supported. Use `matriarch url` for the primary, or "
+                            + "`matriarch url --readonly` for a standby")),
                 ForeignCommand.Flag(
-                    "-m --member =", .refused("use matriarch member list to find the member's address")),
+                    "-m --member =", .refused("To find a member's address, use `matriarch member list`")),
             ]),
-        ForeignCommand("query", advice: "use: matriarch connect -- -c 'SQL', which runs psql on the primary"),
+        ForeignCommand(
+            "query",
+            advice: "there is no such command. To run SQL on the primary with psql, use: "
+                + "matriarch connect -- -c 'SQL'"),
         ForeignCommand(
             "version",
-            advice: "use: matriarch version; matriarch status --json shows the versions of all members"),
+            advice: "this command takes no cluster or member name. To see the versions of all members, use "
+                + "`matriarch status --json`"),
         ForeignCommand(
             "reload",
-            advice: "run systemctl reload matriarchd on the node whose matriarch.conf changed; changes "
-                + "made with matriarch config set need no reload"),
+            advice: "there is no such command. After editing matriarch.conf, run `systemctl reload "
+                + "matriarchd` on that node. Changes made with matriarch config set need no reload"),
         ForeignCommand(
             "remove",
-            advice: "use: matriarch member remove NODE for one member, or matriarch release to convert "
-                + "the cluster to plain Postgres. Matriarch has no DCS to clean up"),
+            advice: "there is no such command. Matriarch has no DCS to clean up. To remove one member, use "
+                + "`matriarch member remove NODE`. To convert the cluster to plain Postgres, use "
+                + "`matriarch release`"),
         ForeignCommand(
             "promote-cluster", "demote-cluster",
-            advice: "for a standby cluster, use `matriarch cluster promote` or `matriarch cluster "
-                + "demote`. To move the primary to another region of the same cluster, use: matriarch "
-                + "region move REGION"),
+            advice: "there is no such command. For a standby cluster, use `matriarch cluster promote` or "
+                + "`matriarch cluster demote`. To move the primary to another region of the same cluster, "
+                + "use `matriarch region move REGION`"),
     ]
 
     // MARK: repmgr
@@ -138,10 +156,10 @@ enum ForeignCommandTable {
             "-f --config-file -d --dbname -h --host -p --port -U --username -D --pgdata =", local),
         ForeignCommand.Flag("-b --pg_bindir -L --log-level -S --superuser -R --remote-user =", .ignored),
         ForeignCommand.Flag("-q --quiet -t --terse -v --verbose --log-to-file --compact", .ignored),
-        ForeignCommand.Flag("--csv", .refused("use: --json")),
+        ForeignCommand.Flag("--csv", .refused("For machine-readable output, use --json")),
         ForeignCommand.Flag(
             "--node-id =",
-            .refused("members have names, not numeric IDs: matriarch member list shows the names")),
+            .refused("Members have names, not numeric IDs. `matriarch member list` shows the names")),
     ]
 
     private static let repmgr = [
@@ -153,10 +171,16 @@ enum ForeignCommandTable {
             "cluster event", "cluster events", runs: "events",
             flags: [
                 ForeignCommand.Flag("--node-name =", .becomes(.node)),
-                ForeignCommand.Flag("--limit =", .refused("use: matriarch events --since 2h")),
+                ForeignCommand.Flag(
+                    "--limit =",
+                    .refused(
+                        "Limit the events by age instead, for example with "
+                            + "`matriarch events --since 2h`")),
                 ForeignCommand.Flag(
                     "--event =",
-                    .refused("use: matriarch events --all --json, and filter the output by the field kind")),
+                    .refused(
+                        "Use `matriarch events --all --json`, and filter the output on the JSON "
+                            + "field 'kind'")),
             ]),
         ForeignCommand("cluster crosscheck", "cluster matrix", runs: "doctor"),
         ForeignCommand(
@@ -166,8 +190,8 @@ enum ForeignCommandTable {
                     "--nagios --archive-ready --downstream --upstream --replication-lag --role --slots "
                         + "--missing-slots --repmgrd --data-directory-config",
                     .refused(
-                        "this option is not supported. Use matriarch doctor for all checks, or "
-                            + "matriarch status --check for monitoring")
+                        "Use `matriarch doctor` for all checks, or `matriarch status --check` for "
+                            + "monitoring")
                 )
             ]),
         ForeignCommand(
@@ -176,11 +200,11 @@ enum ForeignCommandTable {
                 ForeignCommand.Flag("--siblings-follow --force-rewind --repmgrd-no-pause", .ignored),
                 ForeignCommand.Flag(
                     "--repmgrd-force-unpause",
-                    .refused("omit this flag: run matriarch resume before the switchover instead")),
+                    .refused("Run `matriarch resume` before the switchover instead")),
                 ForeignCommand.Flag("-F --force", .force),
                 ForeignCommand.Flag(
                     "--always-promote",
-                    .refused("omit this flag: it is not needed, because a switchover loses no commits")),
+                    .refused("It is not needed, because a switchover loses no commits")),
             ]),
         ForeignCommand("service pause", "daemon pause", runs: "pause"),
         ForeignCommand("service unpause", "daemon unpause", runs: "resume"),
@@ -190,33 +214,33 @@ enum ForeignCommandTable {
                 + "choose the new primary yourself, use: matriarch failover --to NODE"),
         ForeignCommand(
             "standby follow", "node rejoin",
-            advice: "no command is needed: a member follows the primary automatically, after pg_rewind if "
-                + "necessary; see matriarch status"),
+            advice: "no command is needed. A member follows the primary automatically, after pg_rewind if "
+                + "necessary. Check with `matriarch status`"),
         ForeignCommand(
             "standby clone",
             advice: "a new node is cloned automatically when matriarchd starts, if its matriarch.conf has "
                 + "the setting peers. To clone an existing member again, use: matriarch reinit NODE"),
         ForeignCommand(
             "primary register", "standby register",
-            advice: "no command is needed: a node joins when matriarchd starts; to keep existing data, use: "
-                + "matriarch adopt DIR"),
+            advice: "no command is needed. A node joins the cluster when matriarchd starts. To keep the data "
+                + "that the node already has, first run `matriarch adopt DIR`"),
         ForeignCommand(
             "witness register",
             advice: "a witness registers itself. First start matriarchd with node_kind = 'witness'. Then "
                 + "check with: matriarch member list"),
         ForeignCommand(
             "primary unregister", "standby unregister", "witness unregister",
-            advice: "use: matriarch member remove NODE"),
+            advice: "there is no such command. To remove a member, use `matriarch member remove NODE`"),
         ForeignCommand(
             "node service",
-            advice: "to restart only Postgres, use: matriarch restart; to control the whole node, use: "
-                + "systemctl start|stop|reload matriarchd"),
+            advice: "there is no such command. To restart only Postgres, use `matriarch restart`. To control "
+                + "the whole node, use `systemctl start|stop|reload matriarchd`"),
         ForeignCommand(
             "daemon start", "daemon stop",
-            advice: "use: systemctl start|stop matriarchd, which starts and stops Postgres too; to turn off "
-                + "only automatic failover, use: matriarch pause"),
+            advice: "there is no such command. Use `systemctl start|stop matriarchd`, which also starts or "
+                + "stops Postgres. To turn off only automatic failover, use `matriarch pause`"),
         ForeignCommand(
             "cluster cleanup",
-            advice: "no command is needed: each member deletes its old events automatically"),
+            advice: "no command is needed. Each member deletes its old events automatically"),
     ]
 }

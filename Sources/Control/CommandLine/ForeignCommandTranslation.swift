@@ -84,7 +84,9 @@ struct ForeignCommandTranslation {
 
     private mutating func take(_ given: Given) throws(UsageError) {
         let (flag, spelling, value) = given
-        if case .refused(let advice) = flag.effect { throw UsageError(description: "\(spelling): \(advice)") }
+        if case .refused(let advice) = flag.effect {
+            throw UsageError(description: "\(spelling) is not supported. \(advice)")
+        }
         if flag.takesValue, value?.isEmpty ?? true {
             throw UsageError(description: "\(spelling): a value is missing")
         }
@@ -126,7 +128,7 @@ struct ForeignCommandTranslation {
         }
         guard set.isEmpty != reset.isEmpty else {
             let mixed =
-                "one command cannot both set and remove values: use matriarch config set "
+                "one command cannot both set and remove values. Use matriarch config set "
                 + "KEY=VALUE, and then matriarch config reset KEY"
             throw UsageError(
                 description: "\(name): \(set.isEmpty ? ForeignCommandTable.settingsAdvice : mixed)")
@@ -163,7 +165,9 @@ struct ForeignCommandTranslation {
             else {
                 throw UsageError(
                     description:
-                        "\(name): use: matriarch switchover --abort, or matriarch restart [NODE] --abort")
+                        "\(name): nothing was cancelled. To cancel a scheduled switchover, use "
+                        + "`matriarch switchover --abort`. To cancel a scheduled restart, use "
+                        + "`matriarch restart NODE --abort`")
             }
             assumptions.cluster = words.isEmpty ? nil : words.removeFirst()
             return arguments = [kind] + arguments + ["--"] + words

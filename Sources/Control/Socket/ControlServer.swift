@@ -236,7 +236,10 @@ public final class ControlServer {
         var arguments: Arguments = [:]
         for (name, value) in request.arguments.sorted(by: <) {
             guard let flag = Flag(rawValue: name), entry.takes(flag) else {
-                return finish(id, .usage, reason: "--\(name): '\(entry.name)' has no such flag")
+                return finish(
+                    id, .usage,
+                    reason: "--\(name): '\(entry.name)' has no such flag in the running agent. Check that "
+                        + "matriarch and the running matriarchd have the same version")
             }
             arguments[flag] = value
         }

@@ -71,8 +71,9 @@ struct PatroniImport {
             guard let value = text(theirs) ?? (theirs.contains(".") ? nil : text("postgresql." + theirs))
             else {
                 let text =
-                    "Not set in Patroni's file, so Matriarch's default is used. PATRONI_ environment "
-                    + "variables are not read."
+                    "This key is missing from Patroni's file, so \(ours) keeps Matriarch's default. "
+                    + "If the value comes from a PATRONI_ environment variable, set \(ours) yourself: "
+                    + "the import does not read those variables."
                 result.remark(.attention, theirs, text)
                 continue
             }
@@ -246,8 +247,9 @@ struct PatroniImport {
                 result.remark(.attention, origin, "NOT imported: the value is not true, false or quorum.")
             } else {
                 let advice =
-                    ": a failover may lose commits. With 'auto', a failover loses no commits once "
-                    + "the primary region has three data members"
+                    ", so a failover may lose commits. If you set 'auto' below instead, replication "
+                    + "becomes synchronous once three members in the primary's region have a copy of "
+                    + "the data"
                 result.set("synchronous_mode", "off", from: origin + " is off" + advice)
             }
             for (key, value) in [("synchronous_mode_strict", strict), ("synchronous_node_count", count)]

@@ -60,8 +60,8 @@ enum PatroniMappings {
         KeyMapping(.timer, "ttl loop_wait retry_timeout", KeyMapping.failoverTime),
         KeyMapping(
             .timer, "primary_start_timeout master_start_timeout primary_stop_timeout master_stop_timeout",
-            "stop_timeout limits how long a shutdown of Postgres takes. operate/guarantees.md "
-                + "explains when a crash leads to a failover."),
+            "operate/guarantees.md explains when a crash of Postgres leads to a failover. To "
+                + "limit how long a shutdown of Postgres may take, use Matriarch's setting stop_timeout."),
         KeyMapping(
             .timer, "member_slots_ttl",
             "Matriarch keeps a member's replication slot until the member is removed."),
@@ -106,7 +106,8 @@ enum PatroniMappings {
             "Matriarch connects to Postgres with its own roles and connection settings."),
         KeyMapping(
             .timer, "postgresql.pg_ctl_timeout",
-            "stop_timeout limits how long a shutdown of Postgres takes."),
+            "Matriarch's closest setting is stop_timeout, which limits how long a shutdown of "
+                + "Postgres may take. Set it only if its default does not suit you."),
         KeyMapping(.noCounterpart, "postgresql.callbacks postgresql.before_stop", KeyMapping.hook),
         KeyMapping(
             .attention, "postgresql.pre_promote",

@@ -62,7 +62,7 @@ struct RepmgrImport {
     private mutating func connection() {
         let conninfo = take("conninfo").flatMap { Conninfo($0) }
         if let host = conninfo?.host {
-            result.setAddress(host, from: "the host of conninfo")
+            result.setAddress(host, from: "the host in repmgr's conninfo")
         } else {
             let text =
                 "This node's address was not imported, because no single host could be read from "
@@ -70,13 +70,14 @@ struct RepmgrImport {
             result.remark(.attention, "conninfo", text)
         }
         let port =
-            conninfo?.port.map { ($0, "the port of conninfo") } ?? facts.port.map { ($0, "Postgres' port") }
+            conninfo?.port.map { ($0, "the port in repmgr's conninfo") }
+            ?? facts.port.map { ($0, "Postgres' port") }
         result.setPorts(clients: port ?? ("5432", "Postgres' default port"), checks: nil)
         result.remark(.attention, nil, "Matriarch listens on all addresses, unless you set listen_address.")
         if let name = take("replication_user") {
             result.keepReplicationRole(name, of: "replication_user")
         } else if let conninfo {
-            result.keepReplicationRole(conninfo.user, of: "the user of conninfo")
+            result.keepReplicationRole(conninfo.user, of: "user= in repmgr's conninfo")
         }
     }
 
@@ -95,8 +96,9 @@ struct RepmgrImport {
             result.set("region", location, from: "location")
             result.remark(
                 .attention, "location",
-                "Only members in the primary's region vote and can be promoted. To allow a failover "
-                    + "to another location, give both locations the same region (operate/regions.md).")
+                "Each repmgr location becomes a Matriarch region. Only members in the primary's "
+                    + "region vote and can be promoted. To allow a failover between two locations, set the "
+                    + "same region in both (operate/regions.md).")
         }
         let mode = take("failover")
         if mode?.lowercased() == "automatic" {

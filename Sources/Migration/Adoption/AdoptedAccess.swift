@@ -79,8 +79,9 @@ struct AdoptedAccess {
         if old.hasPooler, client.dependsOnAddress { notes.append(PostgresInstance.poolerWarning.reason) }
         if !admitsOperator(client), let role = old.operatorRole {
             notes.append(
-                "the access rules might not allow \(role) to connect from \(ownAddress). In that "
-                    + "case `matriarch connect` uses the agent's role instead")
+                "the access rules might not allow \(role) to connect from \(ownAddress). This does "
+                    + "not prevent the adoption. If \(role) is refused, `matriarch connect` logs in as "
+                    + "\(old.adminRole), the agent's superuser role")
         }
         return notes
     }
@@ -100,9 +101,9 @@ struct AdoptedAccess {
                 + (rule.kind == .hostssl ? "match this line" : "no longer match this line")
         }
         guard rule.method == "trust" else { return nil }
-        return "this trust rule lets clients connect without a password. If it covers a loopback "
-            + "address, it will also admit clients that connect to localhost on other members. Check "
-            + "that you want this"
+        return "this trust rule lets clients connect without a password. If it covers a loopback address, "
+            + "programs on the other data members can also log in to the primary without a password, "
+            + "through the proxy on their own localhost. Check that you want this"
     }
 
     private var ownAddress: String { old.listenAddresses == "*" ? "127.0.0.1" : old.listenAddresses }

@@ -113,9 +113,10 @@ struct AdoptedRoles {
             return "the role \(operatorRole) has no password, so the agent will generate one"
         }
         return
-            "`matriarch connect` can't use the password of the role \(operatorRole) yet. The role "
-            + "keeps its password, but Matriarch does not know it. After the adoption, put that same "
-            + "password into a file and run: matriarch password rotate operator --password-file FILE"
+            "`matriarch connect` can't use the password of the role \(operatorRole) yet, because "
+            + "Matriarch does not know it. The role keeps its password. To give it to Matriarch after the "
+            + "adoption, put that same password into a file and run this command ('operator' stands for "
+            + "\(operatorRole)): matriarch password rotate operator --password-file FILE"
     }
 
     /// While clients still write, this costs them no time.

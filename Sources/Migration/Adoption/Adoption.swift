@@ -137,9 +137,9 @@ public struct Adoption {
         }
         try FormerManager.setFilesAside(in: old)
         if place.stays { return notes + ["\(old.dataDirectory) is ready for adoption, and was not moved"] }
+        let target = try place.move(isStandby: isStandby)
         return notes + [
-            "\(old.dataDirectory) is ready for adoption, and is now at "
-                + "\(try place.move(isStandby: isStandby))"
+            "the data from \(old.dataDirectory) is now in \(target), and is ready for adoption by matriarchd"
         ]
     }
 

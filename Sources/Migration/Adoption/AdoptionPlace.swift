@@ -31,8 +31,8 @@ struct AdoptionPlace {
         let data = instance.dataDirectory
         if !stays, Files.isMountPoint(data) || Files.target(of: data) != nil {
             found.append(
-                "data_directory (\(data)) is a mount point or a symbolic link: set data_directory to "
-                    + "a subdirectory of that path")
+                "adopt must move the data to data_directory (\(data)), but that path is a mount "
+                    + "point or a symbolic link. Set data_directory to a subdirectory of that path")
         }
         let (from, to) = (Files.directory(of: old.dataDirectory), Files.directory(of: instance.dataDirectory))
         // The agent keeps markers and clones beside the data directory.

@@ -140,7 +140,7 @@ struct SettingDifferences {
         }
         if let names = assigned["synchronous_standby_names"], !names.isEmpty {
             notes.append(
-                "commits currently wait for synchronous standbys (\(names)). After adoption, "
+                "commits currently wait for synchronous standbys (\(names)). "
                     + "\(Self.waiting(in: terms.synchronousMode))"
             )
         }
@@ -148,8 +148,11 @@ struct SettingDifferences {
     }
 
     private static func waiting(in mode: String) -> String {
-        let strict = ". To keep replication synchronous at all times, use quorum_strict"
-        return "with synchronous_mode = \(mode) "
+        let strict = ". To make commits wait even if standbys fail, set synchronous_mode to quorum_strict"
+        let strictWaiting =
+            "replication is asynchronous until a standby has joined the cluster. After that, commits wait "
+            + "for standbys that have joined"
+        return "Matriarch's synchronous_mode is '\(mode)', so after the adoption "
             + ([
                 "off": "commits will not wait" + strict,
                 "auto": "replication is asynchronous until three members have a complete copy of the "
@@ -158,7 +161,7 @@ struct SettingDifferences {
                     + strict,
                 "quorum": "replication is asynchronous until a standby has joined the cluster. After that "
                     + "it is synchronous, but can fall back to asynchronous when standbys fail" + strict,
-            ][mode] ?? "commits wait only for standbys that have joined the cluster")
+            ][mode] ?? strictWaiting)
     }
 
     private func portNotes() throws -> [String] {
@@ -166,10 +169,12 @@ struct SettingDifferences {
         if terms.proxyPort != 0 {
             notes[0] += ". On every node, port \(terms.proxyPort) is the proxy, which routes to the primary"
         }
-        if try !["*", instance.listenAddresses].contains(now("listen_addresses")) {
+        let previous = try now("listen_addresses")
+        if !["*", instance.listenAddresses].contains(previous) {
             notes.append(
-                "clients may be able to connect from networks that could not reach Postgres before: "
-                    + "only the access rules and listen_address keep them out")
+                "listen_addresses changes from '\(previous)' to '\(instance.listenAddresses)', so "
+                    + "clients may be able to connect from networks that could not reach Postgres before. "
+                    + "To keep them out, use the access rules or Matriarch's setting listen_address")
         }
         return try notes + [socketNote()]
     }
