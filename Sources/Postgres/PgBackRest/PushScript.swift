@@ -46,7 +46,8 @@ package struct PushScript {
         }
         let (own, skipped) = (Self.ownName, Self.skipName)
         let text = """
-            # Written by matriarchd. It pushes to two repositories, and skips one that has failed.
+            # Written by matriarchd. This script archives WAL to two repositories. If one of the two fails,
+            # the script skips it until matriarchd resumes it, or until the other one fails.
             one=\(tool.directory.shellQuoted) other=\(second.directory.shellQuoted)
             test -e "$one/\(skipped)" && swap=$one one=$other other=$swap
             case " $* " in *" archive-push "*) ;; *) exec /bin/sh "$one/\(own)" "$@" ;; esac
@@ -72,7 +73,8 @@ package struct PushScript {
     private func write(to path: String, runner: String) throws {
         try Files.makeDirectory(Files.directory(of: logFile))
         let text = """
-            # Written by matriarchd. With other arguments than those of archive_command it is pgBackRest.
+            # Written by matriarchd. This script archives one WAL file when archive_command calls it.
+            # Any other call is passed on to pgBackRest.
             run() { \(runner)\(tool.shellWords) "$@"; }
             test $# = 2 || { run "$@"; exit; }
             file=$2 mode=--no-archive-async
@@ -96,14 +98,16 @@ package struct PushScript {
         var advice = ""
         if said.contains("different checksum") {
             advice =
-                "; another Postgres archives this timeline to the same repository. First stop that "
-                + "server or, if it is your other site, run `matriarch cluster demote` at the site "
-                + "whose writes you give up. Then start a new timeline with `matriarch switchover` at "
-                + "the site whose writes you keep"
+                ". Cause: another Postgres archives this timeline to the same repository. (1) Stop that "
+                + "server. If it is your other site, instead choose the site whose writes you give up, and "
+                + "run `matriarch cluster demote` there. (2) In both cases, start a new timeline with "
+                + "`matriarch switchover` in the cluster that you keep"
         } else if said.contains("FileMissingError"), said.contains("archive.info") {
             advice = PgBackRest.adviceOnEmptiness
         }
-        return "\(BackupError(.status(1), said: tool.withoutSecrets(said)))\(advice) (log: \(logFile))"
+        let error = "\(BackupError(.status(1), said: tool.withoutSecrets(said)))"
+        let shown = error.hasSuffix(":") ? String(error.dropLast()) : error
+        return "\(shown)\(advice) (log: \(logFile))"
     }
 
     /// Ends the asynchronous processes, which outlive Postgres, and forgets their results. They must not read

@@ -6,8 +6,8 @@ extension PgBackRest {
     package static let trialStanzaPrefix = "matriarch-trial-"
     package static let briefLimit = Duration.seconds(30)
     package static let adviceOnEmptiness =
-        "; the repository is empty: mount its disk, or run `matriarch backup configure` again with the same "
-        + "location to initialize the repository"
+        ". This means that the repository is empty. If its disk is not mounted, mount it. Otherwise run "
+        + "`matriarch backup configure` again with the same location to initialize the repository"
 
     /// The stanzas in the repository, one for each cluster. The own stanza may be empty; `write` comes first.
     public func stanzas() throws(BackupError) -> [String] {

@@ -81,7 +81,9 @@ public final class ConnectionProbe: Sendable {
         do {
             try AgentDatabase(instance: instance).remember(by: session, until: .after(Self.untilItEnds))
             return nil
-        } catch { return "the agent can't save the list of databases that it can connect to: \(error)" }
+        } catch {
+            return "the agent can't update its file of database names (\(error))"
+        }
     }
 
     private var socket: String { "\(instance.socketDirectory)/.s.PGSQL.\(instance.port)" }

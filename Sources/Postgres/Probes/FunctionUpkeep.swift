@@ -48,7 +48,8 @@ struct FunctionUpkeep: Sendable {
         } catch {
             if lastFailure != "\(error)" {
                 Log.info(
-                    "the databases could not be checked for the schema matriarch", [("error", "\(error)")])
+                    "the agent could not check that each database has the function matriarch.wait_for_lsn",
+                    [("error", "\(error)")])
             }
             lastFailure = "\(error)"
         }
@@ -88,8 +89,10 @@ struct FunctionUpkeep: Sendable {
                 || $0.state?.code.hasPrefix("57P") == true
         }
         (isGone == true ? Log.info : Log.warning)(
-            "the schema matriarch could not be checked or updated in the database \(database), so "
-                + "wait_for_lsn may be missing there, or dumps may contain it", [("error", "\(error)")])
+            "the agent could not check or update its function matriarch.wait_for_lsn in the database "
+                + "\(database). The function may be missing there, or may be included in dumps, which can "
+                + "cause errors when they are restored",
+            [("error", "\(error)")])
     }
 
     /// - Returns: the state that was found; nil if a major upgrade is being prepared.

@@ -86,6 +86,9 @@ final class PrimaryUpkeep: Sendable {
                 "synchronous_commit was set to on for \(name), so that a failover loses none of the "
                     + "subscription's rows")
             return nil
-        } catch { return "a failover may lose rows of \(name): \(error)" }
+        } catch {
+            return "the agent could not set synchronous_commit = on for \(name), and will try again. "
+                + "Until then, a failover may lose rows of that subscription. Error: \(error)"
+        }
     }
 }

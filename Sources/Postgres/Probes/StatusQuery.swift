@@ -102,7 +102,7 @@ final class StatusQuery {
             if isOld, let report = try? ask(postmaster) { return remember(report) }
             if let error = error as? PostgresError { return unanswered(error, postmaster) }
             answerWarning.log(
-                "the agent can't parse Postgres's answer to its status query", [("error", "\(error)")])
+                "the agent could not determine the status of Postgres", [("error", "\(error)")])
             return remember(running(.starting, postmaster))
         }
     }

@@ -50,7 +50,8 @@ public struct TLSTrial: Hashable, Codable, Sendable {
             guard isNeededByRules else { return nil }
             return
                 "the access rules have hostssl lines, which need TLS. First change those lines with "
-                + "`matriarch access set`, or set ssl=on with ssl_cert_file and ssl_key_file"
+                + "`matriarch access set`. Or use Postgres's own TLS in place of Matriarch's tls setting: "
+                + "set ssl=on with ssl_cert_file and ssl_key_file"
         }
         do {
             if !own.hasOnlyPlaceholder { _ = try own.pair() }
@@ -60,8 +61,8 @@ public struct TLSTrial: Hashable, Codable, Sendable {
             let remedy =
                 wanted == false
                 ? "add ssl=off" : "run `matriarch config set tls=on`, which uses a built-in certificate"
-            return "ssl=on needs a usable certificate while tls is off: \(error). Set ssl_cert_file and "
-                + "ssl_key_file, or \(remedy)"
+            return "Matriarch's setting tls is off, so Postgres's setting ssl=on needs a usable certificate "
+                + "of your own: \(error). Set ssl_cert_file and ssl_key_file, or \(remedy)"
         }
     }
 }

@@ -68,6 +68,6 @@ struct TrialHandshake {
     static func reason(for refusal: PostgresError, in serverLog: String) throws(PostgresError) -> String {
         if refusal.kind == .timedOut { throw refusal }
         let said = serverLog.firstMatch(of: #/could not accept SSL connection: .*/#).map { String($0.0) }
-        return "no client or standby could connect with TLS: \(said ?? refusal.message)"
+        return "no client or standby could connect with TLS (\(said ?? refusal.message))"
     }
 }

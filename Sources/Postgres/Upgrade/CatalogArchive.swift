@@ -22,7 +22,8 @@ public struct CatalogArchivePiece: Codable, Sendable {
             try Files.list(files.catalogArchive).contains(name)
         else {
             throw PostgresError.refused(
-                "reading \(name)", "the files of this major upgrade no longer exist on the member")
+                "fetching the upgraded catalogs (\(name))",
+                "the member that ran pg_upgrade does not have this file of the major upgrade")
         }
         return try Files.read("\(files.catalogArchive)/\(name)", at: offset, count: Self.bytes)
     }
@@ -160,8 +161,9 @@ struct CatalogArchive {
             let words = line.split(separator: UInt8(ascii: " ")).map { String(Substring($0)) }
             guard words.count == 4, let place = places.first(where: { $0.name == words[0] }) else {
                 throw Impossible(
-                    "this standby has no matching directory for the primary's file "
-                        + "'\(words.joined(separator: " "))'")
+                    "the primary's list of data files has an entry that is malformed, or that is for a "
+                        + "tablespace that this standby lacks. The entry is '\(words.joined(separator: " "))'"
+                )
             }
             let old = "\(place.old)/\(words[1])"
             if words[3] == "optional", !Files.exists(old) { continue }

@@ -90,9 +90,9 @@ struct Conversion {
         guard var record = try files.record(of: plan), record.stage.step == .prepared else {
             if try files.record(of: plan)?.stage.step == .converted { return }
             throw PostgresError.refused(
-                doing,
-                "the upgrade can't continue, because \(files.place.directory) is not in the state "
-                    + "that Matriarch prepared for pg_upgrade. Check `matriarch status`")
+                "the upgrade can't continue",
+                "the progress record in \(files.place.directory) is missing, or does not say that this "
+                    + "upgrade is ready for pg_upgrade. Check `matriarch status`")
         }
         try context.requireStopped(doing)
         // A clean stop ends the last segment and runs the archiver once more.

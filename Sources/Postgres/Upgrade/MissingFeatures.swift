@@ -103,10 +103,10 @@ struct MissingFeatures {
             return [Finding(.warning, "subscriptions", text, remedy: raise)]
         }
         let remedy =
-            "pg_upgrade refuses more than \(limit) subscriptions. 1) For each extra subscription, stop "
-            + "writes on its publisher, let the subscription catch up, and drop it. 2) Then, \(raise). "
-            + "3) Create the dropped subscriptions again with copy_data = false. 4) Only then resume "
-            + "the writes"
+            "this setting can't be raised before the upgrade, so reduce the subscriptions to \(limit). "
+            + "1) For each extra subscription, stop writes on its publisher, let the subscription catch up, "
+            + "and drop it. 2) Then, \(raise). 3) Create the dropped subscriptions again with "
+            + "copy_data = false. 4) Only then resume the writes"
         return [Finding(.alarm, "subscriptions", text, remedy: remedy)]
     }
 

@@ -29,7 +29,7 @@ struct CloneNeeds {
             let vital = lacks.filter { $0.isVital && isFirstClone }
             if vital.isEmpty {
                 if told != nil {
-                    context.tell(.progress("this machine now has everything that the clone needs"))
+                    context.tell(.progress("the missing prerequisites are now present, so copying can begin"))
                 }
                 let text = lacks.isEmpty ? nil : "the clone goes ahead, but this machine lacks \(list(lacks))"
                 context.note(text, ifNewAbout: "clone")

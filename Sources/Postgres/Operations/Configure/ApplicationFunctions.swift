@@ -51,7 +51,7 @@ struct ApplicationFunctions {
         grant usage on schema matriarch to public;
         \(definition)
         comment on function \(signature) is
-        'Waits until this server shows what the primary had written at that place; false when not in time.';
+        'Waits until this server has replayed WAL up to the target LSN. Returns false on timeout.';
         """
 
     /// Selects the name of the `State`. The OIDs of users' objects begin at 16384.
@@ -141,7 +141,9 @@ struct ApplicationFunctions {
     func state() throws(PostgresError) -> State {
         let name = try session.query(Self.stateQuery, until: deadline).value ?? ""
         guard let state = State(rawValue: name) else {
-            throw PostgresError.refused("examining the schema matriarch", "the answer was \"\(name)\"")
+            throw PostgresError.refused(
+                "examining the schema matriarch",
+                "the agent's catalog query returned the unexpected result '\(name)'")
         }
         return state
     }

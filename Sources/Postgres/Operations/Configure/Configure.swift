@@ -41,10 +41,12 @@ struct Configure {
             }
             do { try ReadOnlyMode(context: context, session: session).reconcile(configuration) } catch {
                 // Reads and failovers must not wait for a lock on the operator's role.
+                let direction = configuration.isReadOnly ? "on" : "off"
+                let effect = configuration.isReadOnly ? "able to write" : "read-only"
                 context.note(
-                    "some roles or sessions may wrongly be read-only, or wrongly be writable. The "
-                        + "agent could not finish switching the read-only mode for a nearly full disk "
-                        + "(disk_read_only_at): \(error)")
+                    "the agent could not finish turning \(direction) the read-only mode for a nearly full "
+                        + "disk (disk_read_only_at), so some roles or sessions may still be \(effect). "
+                        + "Error: \(error)")
             }
             return .secured(at: lsn)
         }

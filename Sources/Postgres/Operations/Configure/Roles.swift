@@ -62,8 +62,9 @@ struct Roles {
             try grantRewind(session, role)
         } catch {
             context.note(
-                "if the former source cluster rejoins with diverged WAL, it may need a full clone. The "
-                    + "role \(role) could not be granted the privileges for pg_rewind: \(error)")
+                "the agent could not grant the role \(role) the privileges for pg_rewind. Unless you "
+                    + "grant them, the former source cluster may need a full clone if it rejoins with "
+                    + "diverged WAL. Error: \(error)")
         }
     }
 
@@ -86,8 +87,8 @@ struct Roles {
             // Standbys stream without these rights, so clients do not wait. Each round of `MaintainSlots`
             // tries again.
             failure =
-                "clones and rewinds may fail, since \(credentials.replicationRole) lacks a "
-                + "privilege: \(error)"
+                "the agent could not set the privileges or settings of \(credentials.replicationRole), "
+                + "and will try again. Until then, clones and rewinds may fail. Error: \(error)"
         }
         context.note(failure, ifNewAbout: "rights")
         try reconcileReplicationPassword(session, credentials, wasOthers: wereOthers)

@@ -252,7 +252,8 @@ struct SyncCommit {
         for row in late {
             let name = row[1] ?? "?"
             context.note(
-                "terminated the walsender of \(name): it did not apply a change of synchronous_standby_names")
+                "terminated the walsender of \(name), because that process did not apply a change of "
+                    + "synchronous_standby_names")
             _ = try session.query("select pg_terminate_backend($1::int)", [row[0]], until: context.deadline)
         }
         if late.isEmpty { return }
@@ -341,8 +342,9 @@ struct SyncCommit {
         }
         if !old.isEmpty {
             context.note(
-                "terminated \(old.count) running statements, so that they can't acknowledge writes "
-                    + "that a failover could lose. They began before synchronous_commit was on"
+                "the agent has raised synchronous_commit, and terminated \(old.count) running statements "
+                    + "that began before the change. With the old value, they could have acknowledged "
+                    + "writes that a failover would lose"
             )
             for statement in old {
                 _ = try session.query(SynchronousSettings.endStatement, statement, until: context.deadline)

@@ -79,9 +79,9 @@ struct TLSInstaller {
         }
         if !isLoaded {
             let problem =
-                "Postgres has not loaded its new TLS files: see the reason in the server log, just before "
-                + "\"SSL configuration was not reloaded\""
-            if Files.exists(files.awaited) { throw PostgresError.refused("configuring Postgres", problem) }
+                "Postgres has not loaded its new TLS files. Search the server log for "
+                + "\"SSL configuration was not reloaded\"; the lines before it give the reason"
+            if Files.exists(files.awaited) { throw PostgresError.refused("loading certificates", problem) }
             context.note(problem)
         }
         try remove([files.awaited, files.unloaded])

@@ -31,13 +31,15 @@ public struct DiskRoom: Sendable {
         return usable - min(usable, space.used)
     }
 
-    private var belowLimit: String { limit.map { " below disk_read_only_at (\($0)%)" } ?? "" }
+    private var belowLimit: String {
+        limit.map { " before the disk is \($0)% full (disk_read_only_at)" } ?? ""
+    }
 
     /// Why so many bytes do not fit; nil when they do.
     public func lack(of bytes: UInt64, for work: String) throws -> String? {
         let (needed, left) = (bytes + reserve, try bytesLeft())
         guard left < needed else { return nil }
-        return "\(work) needs \(needed.byteSize) in \(path), where only \(left.byteSize) are free"
+        return "\(work) needs \(needed.byteSize) in \(path), where only \(left.byteSize) are left"
             + belowLimit
     }
 

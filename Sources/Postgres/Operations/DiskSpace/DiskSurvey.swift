@@ -22,7 +22,8 @@ struct DiskSurvey {
             let rate =
                 Double(grown) * (Duration.seconds(60) / max(now.takenAt - before.takenAt, .nanoseconds(1)))
             let growth = grown == 0 ? "" : ", growing by \(Int64(rate).byteSize) a minute"
-            return "\(kind.rawValue) \(size.byteSize)\(growth)" + (try detail(kind).map { " (\($0))" } ?? "")
+            return "\(size.byteSize) of \(kind.rawValue)\(growth)"
+                + (try detail(kind).map { " (\($0))" } ?? "")
         }
         return "The disk holds " + parts.joined(separator: "; ")
     }
@@ -74,6 +75,9 @@ struct DiskSurvey {
             where bytes > 2 * segment order by bytes desc limit 1
             """, [ArchiveSlot.name], until: context.deadline
         ).first
-        return row.map { "\($0[1] ?? "?") MB of WAL are held for \($0[0] ?? "?")" }
+        return row.map { held in
+            let bytes: Int64 = (Int64(held[1] ?? "") ?? 0) << 20
+            return "\(bytes.byteSize) of WAL are held for \(held[0] ?? "?")"
+        }
     }
 }

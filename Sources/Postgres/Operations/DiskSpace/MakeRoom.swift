@@ -17,8 +17,8 @@ struct MakeRoom {
         // A stopped standby reports no delay, and its data may be the operator's way back.
         let isDelayed = try StartSettings(context: context).settingAtStart("recovery_min_apply_delay") != "0"
         let advice =
-            "enlarge the disk of this standby. The agent does not clone a delayed standby "
-            + "(recovery_min_apply_delay) again to free space"
+            "this standby is short of disk space: enlarge the disk. The agent will not free space by "
+            + "replacing the data with a new clone, because the standby is delayed (recovery_min_apply_delay)"
         context.note(isDelayed ? advice : nil, ifNewAbout: "delayed clone")
         if isDelayed { return false }
         let instance = context.instance

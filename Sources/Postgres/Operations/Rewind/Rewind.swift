@@ -175,8 +175,8 @@ struct Rewind {
             Timeline(match.2) == fork.timeline, lsn <= fork.lsn, !output.contains("no rewind required")
         else {
             throw Impossible(
-                "\(doing): the agent found that the timelines diverged at \(fork), but pg_rewind says: "
-                    + "\(output)")
+                "\(doing): pg_rewind did not confirm the agent's finding that a rewind is required and that "
+                    + "the timelines diverged at \(fork). Output of pg_rewind: \(output)")
         }
     }
 

@@ -221,8 +221,7 @@ final class RewindFilter: @unchecked Sendable {
             } else {
                 throw PostgresError(
                     .lost, "relaying pg_rewind's queries to the source server",
-                    "pg_rewind has closed its local connection to the agent; pg_rewind's own result "
-                        + "shows whether the rewind failed")
+                    "pg_rewind has closed its local connection to the agent")
             }
         }
     }

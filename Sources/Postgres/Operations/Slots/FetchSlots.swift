@@ -51,9 +51,8 @@ struct FetchSlots {
             let slot = try SlotState(try file(path, session, limit: 4096) ?? [], from: path)
             guard slot.isLogical, slot.name == name else {
                 throw PostgresError.refused(
-                    "reading \(path)",
-                    "the logical slot \(name) can't be copied from the primary, because this "
-                        + "file describes another slot")
+                    "reading \(path) on the primary",
+                    "the file does not describe a logical slot of this name")
             }
             let snapshot = try file(
                 "pg_logical/snapshots/\(SlotFiles.snapshotName(slot.restart))", session,

@@ -179,7 +179,7 @@ package struct SlotRecord {
 
     /// The file is written even when it is empty, because Postgres would log its absence at each reload.
     package func write() throws {
-        var text = "# Written by matriarchd; changes are lost. Copies of the primary's logical slots:\n"
+        var text = "# Do not edit: matriarchd overwrites this file. Copies of the primary's logical slots:\n"
         for (name, copy) in copies.sorted(by: { $0.key < $1.key }) {
             text += "# slot \(name)" + (copy.provenIn.map { " \($0)" } ?? "") + "\n"
         }

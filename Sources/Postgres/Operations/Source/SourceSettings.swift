@@ -32,7 +32,8 @@ struct SourceSettings {
         where Files.exists(path) {
             try Files.move(path, to: path + Self.asideSuffix)
         }
-        let text = "# As the source of this cluster had them.\n" + lines.joined() + Initialize.settings
+        let heading = "# These settings were copied from the source cluster.\n"
+        let text = heading + lines.joined() + Initialize.settings
         try Files.replaceDurably(backup + "/postgresql.conf", Array(text.utf8))
         for name in ["postgresql.auto.conf", Self.marker] {
             try Files.replaceDurably("\(backup)/\(name)", [])

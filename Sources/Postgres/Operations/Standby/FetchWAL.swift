@@ -27,7 +27,9 @@ struct FetchWAL {
         // The segment in which the local WAL ends may bring nothing new.
         let names = try names(size: control.segmentBytes)
         guard !names.isEmpty else {
-            throw PostgresError.refused(doing, "the next WAL segment is not complete yet")
+            throw PostgresError.refused(
+                "there is nothing to fetch yet",
+                "only whole WAL segments can be fetched, and the next WAL segment is not complete yet")
         }
         do { try fetcher.fetch(names, atLeast: 2) } catch let lack as Impossible {
             throw PostgresError.refused(doing, lack.description)

@@ -17,7 +17,8 @@ struct Promote {
         guard state.epoch != nil else {
             throw PostgresError.refused(
                 doing,
-                "this member must not run a primary yet, because its guard has no lease")
+                "this member must not run a primary yet, because it has no lease (the time-limited "
+                    + "permission that a majority of the voters gives to the leader)")
         }
         // A promotion can stall for one of Postgres' pauses between its attempts to get WAL.
         if try context.gate.retryQuickly() { try Postmaster.find(context.instance)?.signal(SIGHUP) }
@@ -66,9 +67,9 @@ struct Promote {
             throw PostgresError.refused(
                 doing,
                 "the promotion was refused, because the first commits might not wait for a standby. "
-                    + "The agent's setting synchronous_standby_names = "
-                    + "'\(ManagedSettings.placeholderSyncStandbys)' is missing from "
-                    + "\(context.settings.file)"
+                    + "To hold commits back during a promotion, the agent sets synchronous_standby_names to "
+                    + "the placeholder '\(ManagedSettings.placeholderSyncStandbys)'. That line is missing "
+                    + "from \(context.settings.file), a file that the agent generates"
             )
         }
         let postmaster = try RunningStandby(context: context).standbyPostmaster(doing)
@@ -97,9 +98,9 @@ struct Promote {
             throw PostgresError.refused(
                 doing,
                 "the promotion was refused, because the first commits might not wait for a standby. "
-                    + "synchronous_standby_names is '\(syncStandbys ?? "")', but the agent had set it to "
-                    + "'\(ManagedSettings.placeholderSyncStandbys)'. Remove any setting that overrides the "
-                    + "agent's value"
+                    + "To hold commits back during a promotion, the agent sets synchronous_standby_names to "
+                    + "the placeholder '\(ManagedSettings.placeholderSyncStandbys)', but the value in effect "
+                    + "is '\(syncStandbys ?? "")'. Remove any setting that overrides the agent's value"
             )
         }
     }

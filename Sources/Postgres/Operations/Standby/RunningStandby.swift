@@ -23,7 +23,8 @@ struct RunningStandby {
                 doing, "the expected postmaster (process \(pid)) is not running in \(instance.dataDirectory)")
         }
         guard Files.exists(instance.standbySignal) else {
-            throw PostgresError.refused(doing, "Postgres runs as a primary: it must be stopped first")
+            throw PostgresError.refused(
+                doing, "this member's own Postgres runs as a primary, not as a standby")
         }
         return postmaster
     }

@@ -16,8 +16,9 @@ struct StartPrimary {
         }
         guard state.epoch != nil else {
             throw PostgresError.refused(
-                "starting the primary",
-                "this member must not run a primary yet, because its guard has no lease")
+                "this member must not run a primary yet",
+                "it has no lease (the time-limited permission that a majority of the voters gives to "
+                    + "the leader)")
         }
         try context.requireNoOtherPostmaster("starting the primary")
         try DataDirectory.checkForStart(instance)

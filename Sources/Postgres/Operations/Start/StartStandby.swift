@@ -17,8 +17,8 @@ struct StartStandby {
         try DataDirectory.checkForStart(instance)
         if configuration.isKnownStandby, !Files.exists(instance.standbySignal) {
             throw Impossible(
-                "standby.signal is gone from this standby's data directory: Postgres was promoted, or "
-                    + "started, by hand")
+                "standby.signal is gone from this standby's data directory, so Postgres may have run as a "
+                    + "primary. Possible causes: somebody promoted Postgres by hand, or removed the file")
         }
         try context.gate.close()
         // Somebody may have changed the directory since.

@@ -62,9 +62,9 @@ private struct FileInspection {
             || Files.isMountPoint(base)
         {
             warn(
-                "a rewind or a clone may fill the disk of \(parent). It would copy \(base) to that "
-                    + "disk, although that directory is now on a separate disk",
-                "put the whole data directory on that disk, or use a tablespace")
+                "\(base) is on a separate disk, but a rewind or a clone would copy its contents to the "
+                    + "disk of \(parent), which may then fill up",
+                "put the whole data directory on the disk of \(base), or use a tablespace")
         }
         // The search for unreadable files reports a failure here.
         for space in (try? Tablespace.linked(from: instance.dataDirectory)) ?? []

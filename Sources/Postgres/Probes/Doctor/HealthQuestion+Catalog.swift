@@ -136,9 +136,9 @@ extension HealthQuestion {
         statement: """
             select 'a switchover or failover empties the unlogged tables of database ' || current_database()
                        || ': ' || \(someNames),
-                   'to keep the rows, make each table logged at a quiet time, since that locks and rewrites '
-                       || 'it and adds it to publications FOR ALL TABLES; in that database: alter table '
-                       || min(oid::regclass::text) || ' set logged'
+                   'to keep the rows, make each table logged. Choose a quiet time, because the table is '
+                       || 'locked and rewritten. Publications FOR ALL TABLES will then include the table. '
+                       || 'In that database, run: alter table ' || min(oid::regclass::text) || ' set logged'
             from pg_class
             where case when \(onPrimary) and relpersistence = 'u' and relkind = 'r'
                        then pg_relation_size(oid) > 0 end

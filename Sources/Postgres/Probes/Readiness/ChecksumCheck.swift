@@ -58,7 +58,7 @@ struct ChecksumCheck {
         if let reason = reason(record, databases ?? [:], at: instance) {
             let kept =
                 PreviousData(instance: instance).isKept
-                ? ". If you need the data from before the last clone, it is in the directory "
+                ? ". This member was cloned earlier, and its data from before that clone is still in "
                     + "\(instance.previousDirectory)" : ""
             let remedy =
                 "first check the disk of \(plan.own.member), and make sure that an undamaged member is the "
@@ -111,7 +111,8 @@ struct ChecksumCheck {
                     instance.quietParameters, inOneOf: [database], until: deadline)
                 relations[file.path] = session.flatMap { try? file.relation($0, until: deadline) }
             }
-            return "\(relations[file.path] ?? "a relation") of the database \(database) (\(place))"
+            let relation = relations[file.path].map { "relation \($0)" } ?? "a relation"
+            return "\(relation) of the database \(database) (\(place))"
         }
         guard places.isEmpty else {
             let more = record.pages.count > places.count ? ", and in more files" : ""

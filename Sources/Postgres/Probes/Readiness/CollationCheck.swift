@@ -64,7 +64,7 @@ struct CollationCheck {
                     .pending, reason,
                     remedy: "wait until the check has "
                         + "finished"))
-        } else if let gap = gap ?? affected.map({ _ in "indexes must be rebuilt" }) {
+        } else if let gap = gap ?? affected.map(Self.rebuildNote) {
             report.unproven.append((.collations, gap))
         } else {
             report.passed.append(
@@ -179,6 +179,10 @@ struct CollationCheck {
 
     private static func differing(_ uses: [CollationUse], _ record: CollationRecord) -> [CollationUse] {
         uses.filter { $0.isNeeded && record.difference(of: $0) != nil }
+    }
+
+    private static func rebuildNote(_ affected: AffectedRelations) -> String {
+        "a collation has changed, so these indexes must be rebuilt \(affected.summary)"
     }
 
     private func fault(_ affected: AffectedRelations?, listing: String) -> ReadinessFault? {

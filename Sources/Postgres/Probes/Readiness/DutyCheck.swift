@@ -107,22 +107,23 @@ struct DutyCheck {
 
     private func trySlots(_ report: inout ReadinessReport) throws {
         let row = try rows("select current_setting('max_replication_slots'), current_setting('wal_level')")[0]
-        let failure: String? =
+        let wrongSetting: String? =
             if Int(row[0]) ?? 0 < duties.slotCount {
                 "max_replication_slots = \(row[0]) is too low: as primary, this member would need "
                     + "\(duties.slotCount)"
             } else if !duties.plugins.isEmpty, row[1] != "logical", session.version.major < 19 {
                 "wal_level = \(row[1]), but the logical slots need wal_level = logical"
             } else {
-                try LibraryCheck.firstError(of: duties.plugins, session).map {
-                    "a logical decoding output plugin can't be loaded: \($0)"
-                }
+                nil
             }
+        var failure = wrongSetting
+        var remedy = "correct this setting on \(member), then restart Postgres there"
+        if wrongSetting == nil, let error = try LibraryCheck.firstError(of: duties.plugins, session) {
+            failure = "a logical decoding output plugin can't be loaded: \(error)"
+            remedy = "install the plugin on \(member)"
+        }
         report.conclude(
-            .slots, failure: failure,
-            remedy:
-                "correct the setting or install the plugin on \(member); a changed setting needs a "
-                + "restart of Postgres",
+            .slots, failure: failure, remedy: remedy,
             otherwise:
                 "max_replication_slots is high enough for \(duties.slotCount) slots, and the output "
                 + "plugins of all logical slots can be loaded")

@@ -208,7 +208,7 @@ public final class ReadinessProbe: Sendable {
         }
         report.workingSources = working
         if reached.isEmpty { return }
-        let text = "a new replication connection to \(reached.joined(separator: ", ")) works"
+        let text = "a new replication connection works to: \(reached.joined(separator: ", "))"
         report.passed.append((.replication, text))
     }
 }

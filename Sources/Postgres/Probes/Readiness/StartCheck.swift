@@ -92,7 +92,9 @@ struct StartCheck {
         switch outcome {
         case .success(let refusal):
             let remedy = "fix this error on \(member) before Postgres is restarted"
-            return refusal.map { ReadinessFault(.start, "Postgres would not start: \($0)", remedy: remedy) }
+            return refusal.map {
+                ReadinessFault(.start, "a trial start of Postgres found an error: \($0)", remedy: remedy)
+            }
         case .failure(let error):
             return ReadinessFault(
                 .start, "the agent could not test whether Postgres would start: \(error)",
