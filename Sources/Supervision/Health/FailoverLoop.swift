@@ -54,15 +54,16 @@ extension Node {
     var loopAdvice: String? {
         guard hasMetLoop, let primaryFault = health.primaryFault else { return nil }
         if primaryFault.kind == PrimaryFault.Kind.signal.rawValue {
-            return "the postmaster was killed or stopped by a signal on \(primaryFault.count) primaries in a "
-                + "row: find what sends the signal (dmesg, cron, monitoring)"
+            return "the postmaster was killed or stopped by a signal on \(primaryFault.count) "
+                + "primaries in a row, most recently on this member. Possible senders are the kernel "
+                + "(see dmesg), cron jobs and monitoring tools"
         }
         let what = primaryFault.kind == PrimaryFault.Kind.hang.rawValue ? "hung" : "crashed"
         return
-            "\(me) stays primary even if Postgres fails in the same way again. Postgres has "
-            + "\(what) on \(primaryFault.count) primaries in a row, so such failovers are off "
-            + "until it has run normally for \(Node.probation.roughly). `matriarch switchover` "
-            + "still works. Find the cause in the server log"
+            "Postgres has \(what) on \(primaryFault.count) primaries in a row, so failovers did not "
+            + "help. Until Postgres has run normally for \(Node.probation.roughly), this member "
+            + "stays primary even if Postgres fails in the same way again. `matriarch switchover` "
+            + "still works"
     }
 
     /// Called before each decision.

@@ -59,8 +59,8 @@ extension Rule {
 
 extension Node {
     static let fullDiskAdvice =
-        ". Enlarge the disk. If the primary's data becomes small enough to fit, this standby is cloned "
-        + "again automatically, unless its replay is delayed or paused"
+        ". Enlarge the disk. Alternatively, if the primary's data shrinks enough to fit, the agent "
+        + "frees space by cloning this standby again (unless its replay is delayed or paused)"
 
     /// The fullest disk has less room than Postgres needs for WAL. That may be the one with the tables.
     var hasFullDisk: Bool {

@@ -85,7 +85,8 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case .relink: "linking its data files for the new PostgreSQL version"
         case .install: "switching to the new PostgreSQL version"
         case .undoUpgrade: "reverting to the data from before the upgrade"
-        case .tendUpgrade: "updating statistics and the backup repository"
+        case .tendUpgrade:
+            "updating optimizer statistics and registering the upgrade in the backup repository"
         case .tidyUpgrade: "removing the upgrade's files"
         }
     }

@@ -34,7 +34,9 @@ extension Node {
         let refusal = refusalToJoin(request, from: sender, document)
         if let refusal {
             if leadership?.roll.refused(sender, because: refusal) == true {
-                record(.joinRefused, .warning, "\(sender.member) may not join: \(refusal)")
+                let isKnown = document.instance(of: sender.member) == sender.instance
+                let wish = isKnown ? "update its member details" : "join"
+                record(.joinRefused, .warning, "\(sender.member) is not allowed to \(wish): \(refusal)")
             }
         } else {
             leadership?.roll.accepted(request, given: document)
@@ -64,23 +66,24 @@ extension Node {
             document.upgrade.map({ !isKnown && theirs != $0.from && theirs != $0.to }) ?? true
         {
             return
-                "it has PostgreSQL \(theirs), but this cluster runs \(ours). Install "
-                + "postgresql-\(ours) on that node. If the node also has a version newer than "
+                "\(joining.id) has PostgreSQL \(theirs), but this cluster runs \(ours). Install "
+                + "postgresql-\(ours) on \(joining.id). If that node also has a version newer than "
                 + "\(ours), set postgres_bin_directory to the bin directory of PostgreSQL \(ours)"
         }
         if request.knowsSecurity != true, !isKnown {
-            return "its matriarchd is too old: install Matriarch \(settings.agentVersion) on that node"
+            return "matriarchd on \(joining.id) is too old. Install Matriarch \(settings.agentVersion) "
+                + "on \(joining.id)"
         }
         if request.knowsSources != true, document.source != nil {
             return
-                "its matriarchd does not support standby clusters: install Matriarch "
-                + "\(settings.agentVersion) on that node"
+                "matriarchd on \(joining.id) does not support standby clusters. Install Matriarch "
+                + "\(settings.agentVersion) on \(joining.id)"
         }
         if document.wasRemoved(Sender(member: joining.id, instance: joining.instance, nonce: sender.nonce)) {
             return
-                "it was removed from this cluster. To join again, as a new member: stop "
-                + "matriarchd on that node, move state.a and state.b out of its state_directory, "
-                + "and start it again"
+                "\(joining.id) was removed from this cluster. To join again as a new member, stop "
+                + "matriarchd on \(joining.id), move state.a and state.b out of its "
+                + "state_directory, and start matriarchd again"
         }
         guard let known = document.member(joining.id) else { return lackOfRoom(for: joining, document) }
         if known.instance == joining.instance { return refusalToChange(joining, of: sender) }
@@ -131,8 +134,9 @@ extension Node {
         if known.address != described.address, let heard = report(of: known.id), isReachable(known.id),
             heard.nonce != nil, heard.nonce != sender.nonce
         {
-            return "\(known.id) still answers at \(known.address) (\(heard.report.state.rawValue)). If "
-                + "the joining node is a duplicate of that machine (a cloned virtual machine), give it "
+            return "another machine named \(known.id) still answers at \(known.address) (its state is "
+                + "\(heard.report.state.rawValue)). If the joining node is a duplicate of that machine "
+                + "(a cloned virtual machine), give it "
                 + "its own node_name and an "
                 + "empty state_directory"
         }

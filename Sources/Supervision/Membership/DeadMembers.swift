@@ -47,7 +47,9 @@ extension Node {
             return "the remaining voters would lose their majority if one more failed"
         }
         let able = heard.compactMap(next.member).count { !$0.neverLeads }
-        return able < Node.fewestAbleToLead ? "only one of the remaining voters could be primary" : nil
+        return able < Node.fewestAbleToLead
+            ? "no failover would be possible, because only one remaining voter is reachable and "
+                + "promotable" : nil
     }
 
     /// Says once in a term why a dead member is not removed.

@@ -37,8 +37,9 @@ extension Node {
         + "an empty state_directory"
     fileprivate static let ownRemedy =
         duplicateRemedy
-        + ". If this machine is the original, it may have commits that the other machine lacks. In that "
-        + "case, first switch off the other machine. Then run `matriarch quorum force` on this one"
+        + ". Matriarch takes this machine for the copy. If you know that it is really the original, it "
+        + "may have commits that the other machine lacks. In that case, switch off the other machine "
+        + "instead. Then run `matriarch quorum force` on this one"
     /// The links to the addresses on record are open by then, and a copy has found its original.
     private static let (dialTime, searchTime) = (Duration.seconds(2), Duration.seconds(10))
     /// A refused machine speaks at least every five seconds, so its alarm ends this long after its last word.
@@ -187,10 +188,10 @@ extension Node {
         guard let original = duplicates.original, let seen = duplicates.originalSeenAt,
             now - seen < Node.alarmTime
         else { return nil }
-        return "this machine is a copy of \(me)'s machine, which answered at \(original.host) a moment "
-            + "ago. Normally, keep that machine and switch off this one. Only if you know that this "
-            + "machine has the data you need, first switch off \(original.host) permanently. Then "
-            + "wait \(Node.alarmTime.wholeSeconds) s, and repeat the command"
+        return "the command is refused: this machine is a copy of \(me)'s machine, and the original "
+            + "answered at \(original.host) a moment ago. Normally, keep the original and switch off "
+            + "this copy. If you are sure that you need the data on this copy, switch off the original "
+            + "permanently instead. Then wait \(Node.alarmTime.wholeSeconds) s, and repeat the command"
     }
 
     // MARK: what operators see

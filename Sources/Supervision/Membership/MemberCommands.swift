@@ -19,22 +19,27 @@ extension Node {
         // the members can bring.
         if !isConfigured {
             return
-                "\(me) does not accept writes as primary yet (the agent's current step is \(decision.rule))"
+                Node.notNow("the leader \(me) does not accept writes as primary yet")
         }
-        if switchover.isRunning { return "a switchover is under way" }
+        if switchover.isRunning { return Node.notNow("a switchover is under way") }
         return changeUnderWay(in: document, canPropose: raft.canPropose)
+    }
+
+    /// The text that refuses a change because of an obstacle that passes.
+    static func notNow(_ obstacle: String) -> String {
+        "this change can't be made now, because \(obstacle). Try again later"
     }
 
     /// The part of `changesBlocked` that any member can tell from the document.
     private func changeUnderWay(in document: ClusterDocument, canPropose: Bool = true) -> String? {
-        if document.switchover != nil { return "a switchover is under way" }
+        if document.switchover != nil { return Node.notNow("a switchover is under way") }
         if let phase = document.upgrade?.phase, phase.isUndecided || phase.holdsClients {
-            return "an upgrade is under way"
+            return Node.notNow("an upgrade is under way")
         }
         if document.isChangingVoters || !canPropose {
-            return "another change of the cluster's configuration is still in progress"
+            return Node.notNow("another change of the cluster's configuration is still in progress")
         }
-        return document.members.first(where: \.isLeaving).map { "\($0.id) is being removed" }
+        return document.members.first(where: \.isLeaving).map { Node.notNow("\($0.id) is being removed") }
     }
 
     func isDocumentChanging(_ document: ClusterDocument) -> Bool {
@@ -204,7 +209,7 @@ extension Node {
 
     /// A member that is on its way to streaming gets there by itself, so the command may be tried again.
     private func refusalToVote(_ member: Member) -> CommandAnswer? {
-        let opening = "\(member.id) can't vote now:"
+        let opening = "\(member.id) was not made a voter, because"
         if member.kind == .witness, isReachable(member.id) { return nil }
         guard isReachable(member.id), let heard = report(of: member.id)?.report else {
             return .refused("\(opening) it is not reachable")
@@ -232,7 +237,8 @@ extension Node {
         let warning =
             next.canFailOver(with: voters)
             ? [] : ["there will be no automatic failover after this change, because too few voters remain"]
-        return ["voters become \(names)"] + warning
+        let change = voters.count == 1 ? "\(names) will be the only voter" : "voters become \(names)"
+        return [change] + warning
     }
 }
 

@@ -60,7 +60,7 @@ extension Node {
         let others = possibleVoters.filter { $0 != me }
         if let silent = others.first(where: { !claimants.map(\.id).contains($0) }) {
             return .init(
-                reason: "\(silent) has not confirmed the new addresses, and every voter must confirm them",
+                reason: "\(silent) has not confirmed the change, and every voter must confirm it",
                 remedy: "start \(silent) with the new addresses in its peers setting; if it is gone for "
                     + "good, run `matriarch quorum force`")
         }
@@ -69,7 +69,8 @@ extension Node {
                 now - voice.since >= listeningTime
             else {
                 return .init(
-                    reason: "two different machines may be using the identity of member \(voter)",
+                    reason: "The change can't be confirmed, because two different machines may be "
+                        + "using the identity of member \(voter)",
                     remedy: "if this persists, one machine is a clone of the other (such as a cloned "
                         + "virtual machine): shut down the clone")
             }
@@ -78,21 +79,24 @@ extension Node {
         let unnamed = movedVoters.first { voter in !settings.seeds.contains { $0.host == voter.address } }
         guard let unnamed, !hasMoved else { return nil }
         return .init(
-            reason: "a voter seems to have moved to \(unnamed.address), but the peers setting on \(me) "
-                + "does not list that address",
-            remedy: "first make sure that the machine at that address is the voter itself, not a clone of "
-                + "its machine. Then add the address to peers on \(me), and restart matriarchd on \(me)")
+            reason: "\(me) does not confirm the change, because its peers setting does not list "
+                + "\(unnamed.address), the new address of \(unnamed.id)",
+            remedy: "first make sure that the machine at that address is \(unnamed.id) itself, not a "
+                + "clone of its machine. Then add the address to peers on \(me), and restart "
+                + "matriarchd on \(me)")
     }
 
     /// For `explain`; nil unless a voter has moved and this member has no leader.
     var relocationBlockage: Explanation.Blockage? {
         guard heardLeader == nil, !movedVoters.isEmpty else { return nil }
         let waiting = Explanation.Blockage(
-            reason: "the voters have not confirmed the new addresses yet",
+            reason: "The voters have not confirmed the change yet",
             remedy: "if this persists, run `matriarch explain` on the other voters")
         let blockage = raft.isForsaken ? obstacleToBinding ?? waiting : waiting
         return .init(
-            reason: "\(Self.whereabouts(of: movedVoters)); \(blockage.reason)", remedy: blockage.remedy)
+            reason: "no leader is known after an address change: \(Self.whereabouts(of: movedVoters)). "
+                + "\(blockage.reason)",
+            remedy: blockage.remedy)
     }
 
     /// A voter that has stayed can be reached by the original of a copy, so its binding outlives its agent.

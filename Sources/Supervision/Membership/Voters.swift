@@ -3,15 +3,21 @@ import Consensus
 extension Rule {
     static let retireInstance = primaryChange(
         "retire-instance",
-        why: "A voter that lost its state directory is removed from the voters before it rejoins.",
+        why: "The leader takes the vote from a member that lost its state directory. That member can "
+            + "rejoin and vote again later.",
         { $0.retiringVoters }
     ) { document, voters in
+        let names = document.voters.current.filter { !voters.contains($0) }.map(\.name)
         document.voters = Voters(document.voters.current, next: voters)
-        return "a voter came back without its state directory and is being removed from the voters"
+        return "a voter (\(names.joined(separator: ", "))) came back without its state directory and "
+            + "is being removed from the voters. It rejoins as a non-voter, and can become a voter "
+            + "again later"
     }
 
     static let shrinkVoters = primaryChange(
-        "shrink-voters", why: "A voter that may no longer vote loses its vote, and is replaced if possible.",
+        "shrink-voters",
+        why: "The leader replaces or drops a voter that is leaving, was demoted, is delayed, or is "
+            + "outside the primary region.",
         { $0.shrunkVoters },
         changeVoters)
 
@@ -26,8 +32,8 @@ extension Rule {
     static let growVoters = primaryChange(
         "grow-voters",
         why:
-            "The cluster keeps the largest odd number of voters that the primary region allows, spread "
-            + "evenly over its zones.",
+            "The leader adds or exchanges voters, to get the largest possible odd number of them, "
+            + "spread evenly over the zones.",
         { $0.grownVoters }, changeVoters)
 
     private static func changeVoters(_ document: inout ClusterDocument, to next: [MemberID]) -> String {

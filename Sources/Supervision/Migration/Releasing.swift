@@ -29,7 +29,7 @@ extension Node {
         if let reason = changesBlocked(document) { return .tryAgain(reason) }
         if let reason = document.unfinishedUpgrade { return .refused(reason) }
         guard isOpen, isClusterSettled else {
-            return .tryAgain("the voters or the synchronous standbys are being changed")
+            return .tryAgain(Node.notNow("the voters or the synchronous standbys are being changed"))
         }
         let others = document.servers.filter { $0.id != me }
         if let refusal = refusalToEndPause(of: others.map(\.id)) { return refusal }
@@ -60,6 +60,6 @@ extension Node {
         }
         if member.kind == .witness || report.dataState == .valid && report.streaming { return nil }
         let why = report.dataState == .valid ? "is not streaming" : report.dataState.condition
-        return .tryAgain("\(member.id) \(why)")
+        return .tryAgain(Node.notNow("\(member.id) \(why)"))
     }
 }

@@ -28,7 +28,8 @@ public struct Divergence: Hashable, Codable, Sendable, CustomStringConvertible {
     }
 
     public var description: String {
-        "its WAL has diverged: it ends at \(end), but the cluster switched to a new timeline at \(fork)"
+        "its WAL has diverged: it ends at \(end), but the cluster switched from timeline "
+            + "\(fork.timeline) to a new timeline at \(fork.lsn)"
     }
 }
 

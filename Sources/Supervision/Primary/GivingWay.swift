@@ -14,8 +14,8 @@ extension Rule {
     static let deferStart = Rule(
         name: "defer-start",
         why:
-            "The former primary is not needed yet, so it starts as a standby only once the new "
-            + "primary accepts writes.",
+            "This member, the former primary, briefly delays its start as a standby, so that the new "
+            + "primary accepts writes sooner.",
         applies: { $0.defersStart }, action: { _ in .wait("the new primary is about to accept writes") })
 }
 

@@ -17,7 +17,8 @@ extension Node {
         if document?.durability.isQuorum == true, let why = settings.unfitForQuorum {
             record(
                 .unpromotable, .warning,
-                "\(me) is the primary now, but it would not be eligible in a later failover: \(why)")
+                "\(me) is the primary now, but once it is a standby, a failover could not promote it "
+                    + "again: \(why)")
         }
         drive(.beat)
     }

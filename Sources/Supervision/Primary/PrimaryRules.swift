@@ -10,8 +10,8 @@ extension Rule {
     static let resume = Rule(
         name: "resume",
         why:
-            "Postgres kept running and no other member became leader, so the primary continues in "
-            + "the new term.",
+            "This member won a new leader election while its Postgres kept running, so it continues as "
+            + "the primary.",
         applies: { $0.canResume },
         action: { node in
             .resume(node.documentWithEpoch())
@@ -45,8 +45,8 @@ extension Rule {
 
     static let awaitDoors = Rule(
         name: "await-doors",
-        why: "Postgres restarts only after the proxies on other nodes pause clients, which could read "
-            + "commits that no standby has yet.",
+        why: "Before Postgres restarts, all proxies must pause clients. Otherwise clients could read "
+            + "commits that no standby has.",
         applies: { node in
             node.holdsPrimacy && node.postgres.state == .stopped && !node.switchover.isRunning
                 && !node.unwarnedProxies.isEmpty
@@ -77,7 +77,8 @@ extension Rule {
             + "standby takes over.",
         applies: { $0.isOutrunInRecovery },
         action: { node in
-            let reason = "\(node.restartCandidate?.name ?? "a standby") can accept writes sooner"
+            let successor = node.restartCandidate?.name ?? "a standby"
+            let reason = "the primary is still in crash recovery, and \(successor) can take over sooner"
             // A start that finds Postgres dead would look for the cause in its settings.
             return node.jobs.foreground == nil ? .kill(reason) : .cancelOrder(reason)
         })
@@ -91,7 +92,10 @@ extension Rule {
             node.isAlive && node.fence.report?.wasKilled == true && node.holdsPrimacy
                 && node.jobs.foreground == nil && !node.switchover.isRunning && node.canBeSucceeded
         },
-        action: { _ in .kill("its postmaster was killed") })
+        action: { _ in
+            .kill(
+                "its postmaster was killed, and the remaining backends would delay the failover")
+        })
 
     static let awaitPrimary = Rule(
         name: "await-primary",
@@ -145,8 +149,9 @@ extension Rule {
     static let primary = Rule(
         name: "primary", why: "This member is the elected leader and runs Postgres as the primary.",
         remedy:
-            "if Postgres reports an error, connect with psql to the leader's postgres_port and fix the "
-            + "error. If the leader is waiting for standbys, bring them back. The agent retries by itself",
+            "wait, because the agent retries by itself. Act only if the reason is a Postgres error "
+            + "(connect with psql to the leader's postgres_port and fix it) or missing standbys "
+            + "(bring them back)",
         applies: { $0.holdsPrimacy }, action: { _ in .wait(nil) })
 }
 

@@ -209,10 +209,10 @@ extension Node {
         } else if problem.isOf(.sourceFails), !view.refusesWrites {
             (kind, text) = (.resolved, "the cluster was promoted, and no longer needs its source cluster")
         } else if kind == .readyAgain, alarms.raised.contains(where: { $0.problem.isOf(.notReady) }) {
-            (kind, text) = (.resolved, "\(subject) passes the check \(problem.part ?? "") again")
+            (kind, text) = (.resolved, "\(subject) passes the \(problem.part ?? "") readiness check again")
         }
         let end = problem.isOf(.writesStuck) ? raised.foundAt : now
-        var event = newEvent(kind, .notice, "\(text), after \((end - raised.since).roughly)")
+        var event = newEvent(kind, .notice, "\(text) (the problem lasted \((end - raised.since).roughly))")
         if problem.severity == .alarm { event.alarm = problem.key }
         emit(.record(event))
     }

@@ -63,7 +63,8 @@ extension StatusReport {
         }
         if let sourceSummary {
             let problem = Problem.alarm(
-                .sourceFails, sourceSummary, remedy: "repair the source cluster, or promote this cluster",
+                .sourceFails, sourceSummary,
+                remedy: "fix the reported problem. If the source cluster is lost, promote this cluster",
                 after: Self.sourceDelay)
             return source?.failure == nil && leader != nil ? problem.routine(for: nil) : problem
         }

@@ -16,12 +16,14 @@ extension Node {
         add(
             .dataUnusable, foreignSystem ?? postgres.report?.unusable,
             foreignSystem == nil
-                ? "fix the reported problem. The agent leaves the data directory untouched, and "
-                    + "continues once the directory is usable\(reinitAdvice)"
+                ? unusableDataRemedy
                 : "move that directory away, or point data_directory elsewhere")
         add(.walSpaceLow, health.report.flatMap { $0.isSpaceScarce ? scarcity($0) : nil }, room)
         add(.diskFilling, diskWarning, room)
-        add(.failoverLoop, loopAdvice, "read `journalctl -u matriarch-guard` on the former primaries")
+        add(
+            .failoverLoop, loopAdvice,
+            "find the cause in the server log (`journalctl -u matriarch-guard`) on \(me) and on the "
+                + "former primaries")
         add(
             .postgresHung, (hang ?? storageHang).map { holdsPrimacy ? "\($0); \(hangOutcome)" : $0 },
             "check the disk on \(me) (dmesg, iostat), and look for processes in state D or T")
@@ -53,6 +55,14 @@ extension Node {
             found.append(idleness)
         }
         return found
+    }
+
+    private var unusableDataRemedy: String {
+        let clone = ". Alternatively, clone the data again: `matriarch reinit \(me)`"
+        let repair =
+            "fix the reported problem. The agent leaves the data directory untouched, and continues "
+            + "once the directory is usable"
+        return reinitAdvice.isEmpty ? repair : repair + clone
     }
 
     private var stalledChecks: Problem? {

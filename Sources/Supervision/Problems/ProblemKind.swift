@@ -82,18 +82,19 @@ public enum ProblemKind: String, CaseIterable, Sendable {
         switch self {
         case .splitBrain:
             (.resolved, "the split-brain alarm has ended: \(subject) no longer sees two writable sites")
-        case .duplicateMachine: (.resolved, "\(subject) no longer sees a duplicate of a member's machine")
+        case .duplicateMachine:
+            (.resolved, "\(subject) no longer sees two machines that claim to be the same member")
         case .noQuorum: (.resolved, "\(subject) reaches a majority of the voters again")
         case .noWrites: (.resolved, "clients can write again")
         case .memberLost, .memberStopped: (.resolved, "\(subject) is back")
-        case .diskReadOnly: (.diskWritable, "applications may write again")
+        case .diskReadOnly: (.diskWritable, "writes are no longer refused for lack of disk space")
         case .walSpaceLow: (.walSpaceAgain, "the WAL disk of \(subject) has free space again")
         case .diskFilling: (.diskSpaceAgain, "the disks of \(subject) have free space again")
         case .failoverLoop:
             (
                 .failoverLoopOver,
-                "the alarm about repeated Postgres failures on \(subject) is cleared, and no longer "
-                    + "holds back a failover"
+                "the alarm about repeated Postgres failures on \(subject) is cleared, and the normal "
+                    + "failover rules apply"
             )
         case .postgresHung: (.postgresAnswers, "Postgres on \(subject) no longer hangs")
         case .stateUnwritten: (.stateWritten, "\(subject) can write its state file again")
@@ -102,15 +103,20 @@ public enum ProblemKind: String, CaseIterable, Sendable {
         case .sourceFails: (.streamsAgain, "the cluster follows the source cluster again")
         case .workStalled: (.workGoesOn, "the stalled operation on \(subject) is no longer stuck")
         case .reindexNeeded: (.resolved, "\(subject) no longer reports indexes that must be rebuilt")
-        case .memberDiffers: (.resolved, "the data format of \(subject) no longer differs from the primary's")
+        case .memberDiffers:
+            (
+                .resolved,
+                "\(subject) no longer reports that its data_checksums or wal_segment_size differs from "
+                    + "the primary's"
+            )
         case .notReady: (.readyAgain, "\(subject) is ready again")
         case .cutOff: (.streamsAgain, "\(subject) receives WAL again")
         case .writesStuck: (.writesAgain, "writes commit again")
         case .diskSlow:
             (
                 .diskSlowOver,
-                "the WAL disk of \(subject) is no longer known to be much slower than the disk of a "
-                    + "failover candidate"
+                "the alarm about the slow WAL disk of \(subject) is cleared. Either that disk is no "
+                    + "longer much slower than a failover candidate's, or the disks can't be compared now"
             )
         case .clockDiffers: (.clockAgrees, "the alarm about the clock of \(subject) is cleared")
         case .archiveFails: (.archivesAgain, "WAL is archived again")

@@ -5,7 +5,8 @@ import Consensus
 extension Rule {
     static let restartUnready = Rule(
         name: "restart-unready",
-        why: "A standby that is not ready for a failover is restarted if a restart fixes the problem.",
+        why: "The agent restarts Postgres on this standby, because it fails a readiness check that a "
+            + "restart can fix.",
         applies: { $0.mayRestartUnready }, action: { _ in .restartToRepair })
 
     static let leaveUnready = Rule(
@@ -86,7 +87,8 @@ extension Node {
         readiness.repairBegan(at: now)
         document.switchover = SwitchoverIntent(
             target: successor, from: me, term: raft.term, reason: "not ready")
-        record(.switchover, .notice, "switching over from \(me) to \(successor): \(fault?.reason ?? "")")
+        let why = "\(me) fails a readiness check: \(fault?.reason ?? "")"
+        record(.switchover, .notice, "switching over from \(me) to \(successor), because \(why)")
         return propose(document, "")
     }
 
@@ -95,7 +97,9 @@ extension Node {
     /// collations than the primary's must be named.
     func readinessRefusal(of target: MemberID, isNamed: Bool) -> CommandAnswer? {
         if misreading(of: target) == nil, areCollationsUnchecked(on: target), !isNamed {
-            return .tryAgain("the collations of \(target) have not been checked since its libraries changed")
+            return .tryAgain(
+                "the switchover can't start yet, because the collations of \(target) have not been "
+                    + "checked again after a library change or a failed check. Try again later")
         }
         guard let fault = readinessFault(of: target) else { return nil }
         guard
@@ -106,7 +110,8 @@ extension Node {
             return .refused(
                 "the switchover's target \(target) is not ready: \(fault.reason). If \(target) "
                     + "becomes the primary, queries may miss rows, so the affected indexes must be "
-                    + "rebuilt. To switch over anyway, run `matriarch switchover --to \(target)`")
+                    + "rebuilt. To switch over anyway, name the target explicitly: "
+                    + "`matriarch switchover --to \(target)`")
         }
         let reason = "\(target) is not ready: \(fault.reason); \(fault.remedy)"
         // The faults of a Postgres that has just been restarted are those of the one before.

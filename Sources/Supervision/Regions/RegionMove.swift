@@ -30,10 +30,11 @@ extension Node {
         let syncMembers = able.count(where: counts)
         let least = document.leastAcknowledgements
         guard syncMembers / 2 < least else { return nil }
+        let untagged = syncMembers < able.count ? " and no nosync tag" : ""
         let reason =
-            "synchronous_mode is quorum_strict, so \(region) needs \(2 * least) members with valid data to "
-            + "keep the current number of synchronous standbys. It has only \(syncMembers)"
-            + (syncMembers < able.count ? " that are not tagged nosync" : "")
+            "synchronous_mode is quorum_strict, so \(region) needs \(2 * least) members with valid "
+            + "data\(untagged) to keep the current number of synchronous standbys. It has only "
+            + "\(syncMembers)"
         let coming = there.count { counts($0) && isAboutToBeAble($0.id, in: region) }
         return (syncMembers + coming) / 2 < least ? .refused(reason) : .tryAgain(reason)
     }
@@ -61,8 +62,8 @@ extension Node {
         var lines = [AnswerLine.plain(line)]
         if voters.count < 3 {
             let risk =
-                "\(region) will have fewer than three voters. If one of them is lost, failover may be"
-            lines.append(.warning("\(risk) impossible until more members of \(region) hold valid data"))
+                "\(region) will have fewer than three voters, so there will be no automatic failover."
+            lines.append(.warning("\(risk) More members of \(region) can vote once they hold valid data"))
         }
         if document.durability.isQuorum, !hasSyncStandby(beside: target, in: region, document) {
             let risk = "no other member in \(region) can be a synchronous standby: commits will not wait for"

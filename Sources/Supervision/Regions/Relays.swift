@@ -10,7 +10,8 @@ struct RelayRegion: Sendable {
 extension Rule {
     static let changeRelays = primaryChange(
         "change-relays",
-        why: "Standbys in a remote region cascade from one of them, so that WAL is sent there only once.",
+        why: "The leader changes which standby in a remote region, if any, passes the primary's WAL on "
+            + "to the other standbys there.",
         { $0.nextRelays }
     ) { document, change in
         document.relays = change.relays

@@ -27,8 +27,8 @@ extension Rule {
 
     static let adoptData = Rule(
         name: "adopt-data",
-        why: "This member can't become primary until it catches up. The agent has no record of whether "
-            + "the data it found is complete.",
+        why: "The agent takes over an existing data directory. This member can't be promoted until it "
+            + "catches up with the primary.",
         applies: { node in
             node.store.data.state == .none && node.postgres.state != .absent
                 && node.postgres.report?.systemIdentifier != nil
@@ -46,7 +46,7 @@ extension Rule {
 
     static let awaitPrimaryElsewhere = Rule(
         name: "await-primary-elsewhere",
-        why: "Until a primary accepts writes, this member has nothing to stream or clone from.",
+        why: "This member waits until the cluster has a primary that accepts writes.",
         applies: { !$0.hasOpenLineage || $0.isPrimaryOnRecord },
         action: { node in
             if node.isPrimaryOnRecord, node.hasOpenLineage, !node.isAlive {

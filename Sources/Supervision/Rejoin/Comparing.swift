@@ -48,7 +48,8 @@ extension Rule {
             let failure = node.jobs.failure(of: .compareWAL).map { "its WAL can't be compared: \($0.reason)" }
             let doubt =
                 node.rejoin.comparison?.result.isOtherBehind == true
-                ? "its WAL can't be compared yet: the upstream server has less WAL on this timeline"
+                ? "its WAL can't be compared yet, because the upstream server has not reached this "
+                    + "member's LSN on this timeline. The agent keeps retrying"
                 : "its WAL has not been compared with the upstream server's yet"
             return .wait(node.sourceWait ?? failure ?? doubt)
         })
@@ -112,11 +113,11 @@ extension Node {
         let upstream = comparisonPlan?.upstream.member.name ?? "its upstream"
         guard found.shared != nil || found.isDifferent else {
             return
-                "its WAL (ending at \(found.own)) can't be verified, because \(upstream) has removed that "
-                + "part of the WAL, so it is cloned again"
+                "its WAL (ending at \(found.own)) can't be compared with the cluster's history, "
+                + "because \(upstream) has removed that part of the WAL. \(me) will be cloned again"
         }
         return "its WAL (ending at \(found.own)) differs from the WAL of \(upstream) although the timeline "
-            + "number is the same, so it is cloned again"
+            + "number is the same. \(me) will be cloned again"
     }
 
     /// Why this leader of a standby cluster does not stream from a source that looks right by its numbers.
@@ -127,8 +128,9 @@ extension Node {
         else { return nil }
         return
             "its WAL differs from this cluster's WAL (ending at \(found.own)), although the "
-            + "timeline number is the same. Only if you no longer need this cluster's data, run "
-            + "`matriarch reinit \(me)`. That discards the data on all members, not only on "
+            + "timeline number is the same. Possible cause: the source was restored or replaced. Only "
+            + "if you no longer need this cluster's data, run `matriarch reinit \(me)`. That discards "
+            + "the data on all members, not only on "
             + "\(me), and clones the source cluster again"
     }
 

@@ -6,8 +6,8 @@ extension Rule {
     static let stopBeforeFork = Rule(
         name: "stop-before-fork",
         why:
-            "The agent restarts this delayed standby and sets aside WAL that the new primary "
-            + "lacks. This avoids a rewind.",
+            "The agent restarts this delayed standby and moves WAL that the new primary lacks out of "
+            + "pg_wal, to avoid a rewind.",
         applies: { $0.isHeadingPastFork && $0.mayTry(.stop) },
         action: { .order(.stop(bound: $0.settings.stopTimeout)) })
 

@@ -3,8 +3,8 @@ import Consensus
 extension Rule {
     static let fetchAhead = Rule(
         name: "fetch-ahead",
-        why: "Postgres streams only after replaying its local WAL. Newer WAL is fetched now, as "
-            + "the primary may remove it.",
+        why: "While Postgres still replays its local WAL, the agent fetches newer WAL in advance, so "
+            + "that none is missing later.",
         applies: { $0.planToFetchAhead != nil },
         action: { node in node.planToFetchAhead.map { .order(.fetchWAL($0)) } ?? .wait(nil) })
 }

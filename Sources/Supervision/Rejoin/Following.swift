@@ -21,7 +21,8 @@ extension Rule {
 
     static let awaitSettled = Rule(
         name: "await-settled",
-        why: "The end of the local WAL decides whether this standby follows, is rewound or is cloned.",
+        why: "The agent waits until the end of the local WAL is known. Then it decides whether to "
+            + "stream, rewind or clone.",
         applies: {
             $0.postgres.report?.gate == .closed && ($0.postgres.report?.settled == nil || $0.awaitsReplay)
         },
@@ -73,8 +74,8 @@ extension Rule {
 
     static let settleWithoutLog = Rule(
         name: "settle-without-log",
-        why: "The primary seems to have removed WAL that this standby needs, so replication is stopped to "
-            + "find where its WAL ends.",
+        why: "The primary seems to have removed WAL that this standby needs. The agent stops "
+            + "replication to check what is missing.",
         applies: { node in
             node.postgres.report?.gate == .open && node.missingWAL != nil
                 && (node.health.isCutOff || node.wantsArchivedWAL) && node.mayTry(.freeze)

@@ -60,11 +60,11 @@ extension Rule {
             let otherwise =
                 node.mayRewind
                 ? "the point where it diverged is not known"
-                : "pg_rewind can't be used (in a standby cluster, it is used only after a demotion)"
+                : "pg_rewind can't be used in a standby cluster that was not demoted from a primary cluster"
             return .giveUp(
                 node.cloningRecord,
                 "its WAL, which ends at \(node.walEnd?.description ?? ""), has diverged from the "
-                    + "cluster's history, and \(reason ?? otherwise)"
+                    + "cluster's history, and \(reason ?? otherwise). Its data will be cloned again"
             )
         })
 }

@@ -99,7 +99,7 @@ public struct Checks: Hashable, Sendable {
     public func postgres(at now: Instant) -> [CheckLine] {
         let sampled =
             fresh(at: now)?.postgres
-            ?? [CheckLine("connections", "the connections have not been counted recently", isPassing: false)]
+            ?? [CheckLine("connections", "unknown: the agent has no recent count", isPassing: false)]
         switch role {
         case .witness, .proxy: return [CheckLine("postgres", "a \(role.rawValue) holds no data")]
         case .none:
@@ -137,7 +137,9 @@ public struct Checks: Hashable, Sendable {
     private var locks: CheckLine {
         isOpen
             ? CheckLine("cluster-locks", "No active locks detected")
-            : CheckLine("cluster-locks", "client connections are not accepted", isPassing: false)
+            : CheckLine(
+                "cluster-locks", "client connections are not accepted (this check is not about SQL locks)",
+                isPassing: false)
     }
 
     private func fresh(at now: Instant) -> CheckSample? {

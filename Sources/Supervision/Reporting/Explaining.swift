@@ -24,8 +24,8 @@ extension Node {
     private func summary(_ status: StatusReport) -> String {
         if let summary = status.sourceSummary { return "This is a standby cluster: " + summary }
         guard let primary = status.primary else {
-            let last = document?.primary.map { "; the last one was \($0.member)" } ?? ""
-            return "No member accepts writes: \(me) knows of no primary" + last
+            let last = document?.primary.map { ". The last primary was \($0.member)" } ?? ""
+            return "No member accepts writes, as far as \(me) knows" + last
         }
         if let target = status.switchoverTo {
             return "\(primary) is the primary and is switching over to \(target)"
@@ -50,9 +50,10 @@ extension Node {
             status.leaseLeftMilliseconds.map { ", which has \($0 / 1000).\($0 % 1000 / 100) s left" } ?? ""
         reasons.append(
             document.voters.all == [primary.member]
-                ? "it is the only voter"
+                ? "it is the only voter, so there is no automatic failover"
                 : "a majority of the voters (\(voters)) keeps renewing its lease as primary\(left)")
-        reasons.append("no other member can be promoted before the primary's lease expires")
+        reasons.append(
+            "to prevent two primaries, no other member can be promoted before the primary's lease expires")
         let report = primary.member == me ? ownReport() : report(of: primary.member)?.report
         // A fault that bars clients is a blockage.
         return reasons + (report?.notReady ?? []).filter { $0.barsClients != true }.map(\.explained)
@@ -68,7 +69,8 @@ extension Node {
             line.reasons = [isPrimary ? "it is the primary" : merits(of: member, report)]
         }
         guard member.id == me || isReachable(member.id), let report else { return line }
-        line.reasons += (report.notReady ?? []).map(\.explained)
+        let despite = obstacles.isEmpty && !isPrimary ? "it can still be promoted, but " : ""
+        line.reasons += (report.notReady ?? []).map { despite + $0.explained }
         line.rule = report.rule
         line.ruleWhy = Rule.all.first { $0.name == report.rule }?.why
         line.waitsFor = report.reason
@@ -126,7 +128,10 @@ extension Node {
         if view.followsSource { return [.init(reason: StandbySource.refusal, remedy: nil)] }
         if view.isDemoting {
             return [
-                .init(reason: "the cluster was demoted to a standby cluster", remedy: Rule.awaitSource.remedy)
+                .init(
+                    reason: "the cluster was demoted to a standby cluster, so it refuses writes on purpose",
+                    remedy: "to let the other site accept writes, run `matriarch cluster promote` "
+                        + "there, unless you have done so already")
             ]
         }
         if isPaused { return [.init(reason: "the cluster is paused", remedy: "`matriarch resume`")] }
@@ -235,7 +240,7 @@ extension Node {
                 others.isEmpty
                 ? "" : ". If \(Node.either(others)) has more WAL by then, that member takes over instead"
             let fault = readinessFault(of: successors[0]).map {
-                ". \(successors[0]) would be chosen although it is not ready: \($0.reason)"
+                ". \(successors[0]) would still be chosen, although it fails a readiness check: \($0.reason)"
             }
             let downtime = downtime(until: successors[0], without: members)
             loss.downtimeSeconds = Double(downtime.milliseconds) / 1000

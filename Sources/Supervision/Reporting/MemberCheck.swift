@@ -70,7 +70,11 @@ extension Node {
             )
         }
         unproven += (readiness.found ?? []).filter(isEverybodys).map {
-            ($0.check, "no other member is known to pass this check: \($0.reason)")
+            (
+                $0.check,
+                "the cause may be outside this member, because no other member is known to pass this "
+                    + "check either: \($0.reason)"
+            )
         }
         if let why = settings.unproven { unproven.append((ReadinessCheck.settings.rawValue, why)) }
         func listed(_ lines: [(String, String)], isProven: Bool) -> [MemberCheck] {

@@ -99,7 +99,7 @@ extension Node {
             term: raft.term, verdict: verdict, dataState: report.dataState, unpromotable: report.unfit,
             isLastPrimary: false, lastPrimary: peers.lastPrimary)
         if report.dataState == .valid, let end = report.endInFiles {
-            answer.verdict = .pending(report.reason ?? "it is replaying its WAL")
+            answer.verdict = .pending(report.reason ?? "still replaying WAL")
             answer.stillReplays(upTo: end)
         }
         return answer

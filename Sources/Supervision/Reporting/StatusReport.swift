@@ -279,11 +279,13 @@ extension StatusReport {
     /// What a standby cluster does, in a sentence; nil in any other.
     public var sourceSummary: String? {
         guard let source else { return nil }
-        guard let leader else { return "no member follows the source cluster at \(source.address)" }
+        guard let leader else {
+            return "no leader is elected now, so no member follows the source cluster at \(source.address)"
+        }
         if let failure = source.failure {
             return "the source cluster at \(source.address) can't be followed: \(failure)"
         }
-        let lag = source.lagBytes.map { ", \($0.byteSize) behind" } ?? ""
+        let lag = source.lagBytes.map { ", and is \($0.byteSize) behind" } ?? ""
         let verb = source.streaming ? "follows" : "is not yet streaming from"
         return "\(leader) \(verb) the source cluster at \(source.address)\(lag)"
     }

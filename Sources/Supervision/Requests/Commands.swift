@@ -65,7 +65,8 @@ extension Node {
     mutating func takeForwarded(_ command: Command, id: UInt64, from sender: Sender, on channel: Channel?) {
         guard let channel else { return }
         if command.route == .member(me) { return takeRestart(.forwarded(id, channel)) }
-        var verdict = CommandAnswer.tryAgain("\(me) is not the leader")
+        var verdict = CommandAnswer.tryAgain(
+            "the command was forwarded to \(me), but \(me) is not the leader now. Repeat the command")
         if isLeader, command.route == .leader { verdict = judge(command) }
         send(.commandAnswer(id: id, verdict), to: .channel(channel))
     }
@@ -99,7 +100,8 @@ extension Node {
         switch (command, document) {
         case (.stop, _): return beginShutdown()
         case _ where isReleased:
-            var answer = CommandAnswer.refused("the cluster is released")
+            var answer = CommandAnswer.refused(
+                "the cluster is released from Matriarch's control, so this command is refused")
             answer.reasonCode = .released
             return answer
         case _ where view.refusesWrites && command.needsPrimary: return .refused(StandbySource.refusal)

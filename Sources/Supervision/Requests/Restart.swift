@@ -26,7 +26,7 @@ extension Rule {
 /// Restarts Postgres alone. A primary keeps its role and its lease meanwhile.
 extension Node {
     mutating func takeRestart(_ asker: Requests.Restart.Asker) {
-        if let why = requests.restart == nil ? refusalToRestart : "it is being restarted" {
+        if let why = requests.restart == nil ? refusalToRestart : "another restart is already in progress" {
             return reply(
                 .init(verdict: .refused, reason: "\(me)'s Postgres was not restarted: \(why)"), to: asker)
         }

@@ -47,9 +47,10 @@ public enum ScheduleChange: Hashable, Codable, Sendable {
 
 extension Node {
     mutating func judgeSchedule(_ change: ScheduleChange, _ document: ClusterDocument) -> CommandAnswer {
-        if switchover.isRunning { return .tryAgain("a switchover is under way") }
+        if switchover.isRunning { return .tryAgain(Node.notNow("a switchover is under way")) }
         guard raft.canPropose else {
-            return .tryAgain("another change of the cluster's configuration is still in progress")
+            return .tryAgain(
+                Node.notNow("another change of the cluster's configuration is still in progress"))
         }
         var next = document
         let lines: [String]

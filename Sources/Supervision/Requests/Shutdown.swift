@@ -46,7 +46,7 @@ extension Rule {
         action: { .release(to: $0.restartCandidate, "\($0.me) is being stopped") })
 
     static let stopped = Rule(
-        name: "stopped", why: "Postgres is stopped, so the agent may exit.",
+        name: "stopped", why: "The agent is shutting down. Postgres has stopped, so the agent exits next.",
         applies: { $0.isStopping && !$0.isAlive && $0.armedEpoch == nil && !$0.switchover.isRunning },
         action: { $0.farewell })
 }
@@ -81,6 +81,7 @@ extension Node {
                 : .cancelOrder("the node is being stopped")
         }
         // An unwritable disk does not block the exit: state that is not on disk was never sent to a peer.
-        return store.ledger.isClean || store.isUnwritable ? .exit : .wait("the state file is being written")
+        return store.ledger.isClean || store.isUnwritable
+            ? .exit : .wait("the agent is saving its state in state_directory before it exits")
     }
 }

@@ -77,45 +77,47 @@ extension ClusterDocument {
 extension Rule {
     static let beginAliases = primaryChange(
         "begin-aliases",
-        why: "During a change of the tls setting, the proxies pass on client addresses, so Postgres "
-            + "can tell clients from standbys.",
+        why: "To prepare a change of the tls setting, the leader makes the proxies pass each client's "
+            + "IP address to Postgres.",
         { $0.needsAliasesForTLS }
     ) { document, _ in
         document.pass(under: document.security?.access)
-        return "TLS is being turned on or off; your access rules do not change. Meanwhile the proxies "
-            + "pass the clients' IP addresses to Postgres, so that it can tell clients from standbys"
+        return "the tls setting is being changed. Until that is complete, the proxies pass each "
+            + "client's IP address to Postgres. Your access rules do not change, and you need not do anything"
     }
 
     static let enforceAddresses = primaryChange(
         "enforce-addresses",
-        why: "Access rules that depend on client addresses take effect only after the proxies pass "
-            + "those addresses to Postgres.",
+        why: "The leader now puts the new access rules into effect. They had to wait for the proxies "
+            + "to pass on client IP addresses.",
         { $0.unaliasedAfterWaiting }
     ) { document, members in
         document.endPassage(unaliased: members)
         let text = "the new access rules are now in effect"
         guard !members.isEmpty else { return text }
-        return text + ". Postgres refuses clients that connect from the machine of "
-            + "\(members.map(\.name).joined(separator: ", ")) until matriarchd on that machine is "
-            + "reachable again"
+        let names = members.map(\.name).joined(separator: ", ")
+        return "\(text). \(names) did not confirm the change, so clients of the proxy there could "
+            + "bypass the rules on IP addresses. Postgres on all members therefore refuses clients "
+            + "from the machine of \(names) until matriarchd on that machine is reachable again"
     }
 
     static let noteAliases = primaryChange(
         "note-aliases",
-        why: "Postgres refuses clients from a member's machine until that member's proxy reports their IP "
-            + "addresses.",
+        why: "The leader unblocks clients from a member's machine, which was blocked until its agent "
+            + "received the new access rules.",
         { $0.nextUnaliased }
     ) { document, members in
         let back = document.unaliased.filter { !members.contains($0) }
         document.unaliased = members
-        return "clients from \(back.map(\.name).joined(separator: ", ")) may connect again, subject to the "
-            + "normal access rules"
+        return "Postgres no longer refuses all clients from the machine of "
+            + "\(back.map(\.name).joined(separator: ", ")), as it did after the access rules changed. "
+            + "The normal access rules apply to them again"
     }
 
     static let endAliases = primaryChange(
         "end-aliases",
-        why: "The proxies stop passing client addresses to Postgres when no access rule "
-            + "depends on those addresses.",
+        why: "The leader tells the proxies to stop passing client IP addresses to Postgres, because no "
+            + "access rule needs them now.",
         { $0.areAliasesNeedless }
     ) { document, _ in
         document.endPassage(unaliased: [])

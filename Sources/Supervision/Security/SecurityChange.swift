@@ -30,9 +30,10 @@ extension Node {
     /// On the leader: proposes the change. It needs no open primary, because a wrong rule or password may be
     /// what keeps the primary from opening (protocol: Security).
     mutating func judgeSecurity(_ change: SecurityChange, _ document: ClusterDocument) -> CommandAnswer {
-        if switchover.isRunning { return .tryAgain("a switchover is under way") }
+        if switchover.isRunning { return .tryAgain(Node.notNow("a switchover is under way")) }
         if !raft.canPropose {
-            return .tryAgain("another change of the cluster's configuration is still in progress")
+            return .tryAgain(
+                Node.notNow("another change of the cluster's configuration is still in progress"))
         }
         let next = changed(document, by: change)
         if next == document { return CommandAnswer(verdict: .accepted, lines: ["nothing had to be changed"]) }
@@ -76,8 +77,9 @@ extension Node {
             guard let report = report(of: member)?.report else {
                 if document.security != nil || document.backup != nil { continue }
                 return .tryAgain(
-                    "\(member) can't be reached, and its matriarchd may be too old for this "
-                        + "change. Bring the member back, or remove it if it is gone for good "
+                    "this change can't be made now: \(member) can't be reached, so it is unknown "
+                        + "whether its matriarchd is new enough for the change. Bring the member back, "
+                        + "or remove it if it is gone for good "
                         + "(`matriarch member remove \(member)`)")
             }
             guard report.securityRevision == nil else { continue }
