@@ -384,7 +384,10 @@ public struct Node: Sendable {
         fence.lost(at: now)
         postgres.guardChanged(isAlive: nil)
         drive(.guardChanged(.unknown))
-        record(.guardLost, .warning, "the guard does not answer")
+        record(
+            .guardLost, .warning,
+            "matriarch-guard, which supervises Postgres, does not answer. Until it does, \(me) can't be "
+                + "promoted. If this persists, read the guard's log")
     }
 
     private mutating func postgresDied(_ report: GuardReport, wasSeenAlive: Bool) {

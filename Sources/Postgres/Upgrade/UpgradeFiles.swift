@@ -77,13 +77,15 @@ struct UpgradeFiles {
         try discard()
         if let name = try otherNames().first {
             throw PostgresError.refused(
-                "\(place.directory) already contains \(name)", "move that directory away")
+                "the upgrade needs \(place.directory) to be empty, but it already contains \"\(name)\"",
+                "move \(place.directory)/\(name) elsewhere")
         }
         let previous = PreviousData(instance: instance)
         if DamageRecord.of(instance).isCloneUnchecked {
             try previous.keep(
-                because: "it is kept as a precaution. The clone that replaced it had not been fully "
-                    + "checked for damaged pages when a major upgrade began")
+                because: "its replacement was not fully checked for damaged pages before the major "
+                    + "upgrade. Keep the old directory until you are sure that the current data is "
+                    + "undamaged")
         }
         try previous.remove(version: DataDirectory.version(instance))
         // The leftovers of an upgrade are removed by their version, so another server's must not be there.
@@ -108,7 +110,9 @@ struct UpgradeFiles {
         guard let stage = try record()?.stage else { return }
         guard !stage.step.barsOldData else {
             throw PostgresError.refused(
-                "removing \(place.directory)", "the changes of pg_upgrade have not been rolled back yet")
+                "removing \(place.directory)",
+                "these files are still needed, because pg_upgrade has "
+                    + "started on this member and the upgrade is neither finished nor rolled back")
         }
         try place.endProcesses()
         let (version, previous) = (try? DataDirectory.version(instance), PreviousData(instance: instance))

@@ -34,10 +34,10 @@ struct UpgradeSource {
     private(set) var catalogBytes: UInt64 = 0
 
     private static let legaciesQuestion = """
-        select 'the method radius, which the access rules use',
+        select 'support for the method radius, which the access rules use',
             'choose another authentication method with `matriarch access set`'
         from pg_hba_file_rules where auth_method = 'radius'
-        union select 'standard_conforming_strings = off, which ' || sourcefile || ' sets',
+        union select 'support for standard_conforming_strings = off, which ' || sourcefile || ' sets',
             'adapt the applications, and remove the setting from that file or with `matriarch config reset`'
         from pg_file_settings where lower(name) = 'standard_conforming_strings' and setting ~* '^(of|f|n|0)'
         """

@@ -32,7 +32,7 @@ struct UpgradeStatistics {
             within: nil, context.cancellation
         ) { [tell = context.tell] output in
             statements += output.count { $0 == UInt8(ascii: ";") }
-            tell(.progress("vacuumdb has run \(statements) statements"))
+            tell(.progress("vacuumdb has run \(statements) statements to collect planner statistics"))
         }
         guard isSuccess || said.contains("ERROR: ") else {
             throw PostgresError.refused("vacuumdb", instance.cause(ofFailed: "vacuumdb", saying: said))

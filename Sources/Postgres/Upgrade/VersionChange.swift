@@ -72,7 +72,7 @@ struct VersionChange {
         scope: .server, applies: since(16), severity: .alarm, subject: "archive",
         text:
             "from PostgreSQL 16 on, nothing is archived while archive_command is set together with "
-            + "archive_library",
+            + "archive_library. Both are set here, and the value of archive_library is",
         remedy: "remove archive_command before the upgrade; the current version ignores it, because "
             + "archive_library is set",
         question: """

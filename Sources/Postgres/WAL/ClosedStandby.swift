@@ -63,8 +63,8 @@ package struct ClosedStandby {
 
     private static func unsure(_ why: String) -> PostgresError {
         .refused(
-            "can't determine where the stopped standby's WAL ends",
-            "there may be more WAL to replay, because \(why)")
+            "Postgres is stopped, but its files do not show for certain where its WAL ends",
+            why)
     }
 }
 

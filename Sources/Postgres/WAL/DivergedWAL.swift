@@ -22,7 +22,8 @@ struct DivergedWAL {
         let names = try segments(of: divergence)
         guard !names.isEmpty else {
             return
-                "the diverged WAL was not saved, because its files are no longer in pg_wal: \(divergence)"
+                "the diverged WAL from \(divergence.fork.lsn) to \(divergence.end) was not saved, "
+                + "because its files are no longer in pg_wal"
         }
         let target = "\(directory)/\(Self.name(divergence))"
         if Files.exists(target) { return "the diverged WAL has already been saved in \(target)" }
@@ -35,7 +36,8 @@ struct DivergedWAL {
         let bytes = UInt64(kept.count) * segmentBytes
         if try Files.freeBytes(at: Files.directory(of: instance.dataDirectory)) < bytes + Self.spareBytes {
             return
-                "there is not enough disk space to save the \(bytes.byteSize) of diverged WAL: \(divergence)"
+                "there is not enough disk space to save the \(bytes.byteSize) of diverged WAL (from "
+                + "\(divergence.fork.lsn) to \(divergence.end)). The agent continues without saving it"
         }
         try Files.makeDirectory(directory)
         let unfinished = target + ".unfinished"

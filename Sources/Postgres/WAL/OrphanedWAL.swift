@@ -30,11 +30,11 @@ struct OrphanedWAL {
         try Files.renameDurably(partial, to: kept)
         let owner =
             users.isEmpty
-            ? "a former data directory. If you no longer need that old data, "
-                + "delete the old data directory and \(kept). Otherwise, before you start Postgres "
-                + "on the old data, make its pg_wal a link to \(kept)"
-            : "\(users.joined(separator: ", ")), whose pg_wal now links to this new location"
-        return "\(kept) now holds the WAL of \(owner)"
+            ? "an old data directory, which the agent could not find. To start Postgres on that old "
+                + "data, first make its pg_wal a link to \(kept). If you no longer need the old data, "
+                + "you can delete \(kept)"
+            : "\(users.joined(separator: ", ")). The pg_wal link there was updated"
+        return "the WAL in \(path) was moved to \(kept). It belongs to \(owner)"
     }
 
     /// The data directories whose `pg_wal` leads to this WAL. What this user can't read is passed over.

@@ -52,7 +52,7 @@ struct WALFetcher {
         if let outage { throw outage }
         let why = reasons.joined(separator: "; ")
         throw Impossible(
-            repositories.isEmpty ? "no member has WAL segment \(names[0]) any more (\(why))" : why)
+            repositories.isEmpty ? "no member could supply WAL segment \(names[0]) (\(why))" : why)
     }
 
     private func install(_ names: [String], from source: Upstream) throws -> (
@@ -64,7 +64,7 @@ struct WALFetcher {
                 guard UInt64(bytes.count) == segmentBytes, begins(name, bytes) else {
                     return (
                         count,
-                        .refused(name, "the file fetched from another member is not the expected WAL segment")
+                        .refused(name, "that member's file is not the expected WAL segment")
                     )
                 }
                 try Files.replaceDurably("\(wal.path)/\(name)", bytes)

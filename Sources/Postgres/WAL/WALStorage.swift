@@ -96,7 +96,9 @@ struct WALStorage {
         if isMoveDue {
             if isAdopted(path) {
                 throw PostgresError.refused(
-                    "\(path) holds the WAL of \(instance.adoptedDirectory)", "move both directories away")
+                    "\(path) is in use. It holds the WAL of \(instance.adoptedDirectory), the existing "
+                        + "data that was to be adopted at bootstrap",
+                    "move both directories away, so that this member can use \(path) for its own WAL")
             }
             message = try OrphanedWAL(in: path, of: instance).setAside()
             try PostgresFiles.remove("pg_wal", in: path)

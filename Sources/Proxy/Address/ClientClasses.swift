@@ -49,7 +49,7 @@ struct ClientClasses: Equatable {
                 let alias = SocketAddress(host: String(words[1]), port: 0), alias.isAlias
             else {
                 throw Failure(
-                    "line \(index + 1) must contain a network, followed by an alias address in 127.128.0.0/9")
+                    "line \(index + 1) is malformed (expected: a network, then an address in 127.128.0.0/9)")
             }
             networks.append(Network(range: range, alias: alias.octets))
         }
@@ -114,14 +114,16 @@ struct ClientClassFile {
                 path = loopback.path
                 let members = try loopback.value().members
                 guard members.isEmpty || members[node] != nil else {
-                    throw Failure("the file has no entry for \(node)")
+                    throw Failure("the file has no entry for clients that connect through \(node)")
                 }
                 classes = members[node] ?? classes
             }
             if let alias = classes.alias(of: client) { return alias }
             throw Failure("no line covers \(client.host)")
         } catch {
-            throw Failure("the client address map in \(path) can't be used: \(error)")
+            throw Failure(
+                "the proxy can't use \(path), which the agent generates so that pg_hba.conf "
+                    + "rules apply to each client's real address: \(error)")
         }
     }
 }

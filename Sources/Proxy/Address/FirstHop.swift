@@ -30,8 +30,8 @@ extension Session {
         if member == settings.node { return connectFromAlias(to: route.target.address) }
         guard let proxy = route.proxy else {
             return connectFailed(
-                "the proxy of \(member) is turned off. The access rules (pg_hba.conf) depend on the "
-                    + "client's IP address, and only that proxy can pass the address on to Postgres")
+                "the proxy of \(member) is turned off, but is needed to pass the client's IP address on "
+                    + "to Postgres for pg_hba.conf. An administrator must turn that proxy on")
         }
         guard let peer else { return end() }
         if isReplicationRole { return refuse(.replication) }
@@ -57,7 +57,9 @@ extension Session {
     /// - Parameter address: the local Postgres as routes name it, by which cancels find the session.
     func connectFromAlias(to address: SocketAddress) {
         guard let peer else { return end() }
-        guard let entry = worker.hopSettings?.entry else { return connectFailed("this node has no Postgres") }
+        guard let entry = worker.hopSettings?.entry else {
+            return connectFailed("the proxy of the target member knows of no Postgres on its own node")
+        }
         (leg, serverAddress) = (.alias, address)
         do {
             let alias = try worker.classes.alias(of: peer, through: arrival?.node)
@@ -97,15 +99,17 @@ extension Session {
     private func takeChallenge(_ bytes: [UInt8]) {
         introduction?.challenge += bytes
         guard let introduction, introduction.challenge.first == HopRequest.challenge else {
-            return hopFailed("does not accept clients from other proxies")
+            return hopFailed(
+                "did not answer as a proxy that accepts forwarded clients. Possible cause: "
+                    + "another program listens on that port")
         }
         let nonce = Array(introduction.challenge.dropFirst())
         guard nonce.count == HopRequest.nonceLength else { return }
         guard let header = introduction.header.bytes(nonce: nonce, keys: worker.hopSettings?.keys ?? [])
         else {
             return connectFailed(
-                "this proxy can't authenticate to the proxy on the other node: signing with "
-                    + "\(MessageCode.library) failed")
+                "this proxy can't authenticate to the proxy of \(introduction.header.member), because "
+                    + "the local library \(MessageCode.library) failed to sign the request")
         }
         // The first packet alone starts nothing, so it may go to another server later.
         let packet = received.prefix(min(packetLength, StartupPacket.limit))

@@ -49,8 +49,8 @@ extension Session {
         guard !received.isEmpty else { return }
         guard let settings = worker.hopSettings else {
             return decline(
-                "its agent has not told it to accept clients from other proxies (needed for access "
-                    + "rules that depend on the client's IP address)")
+                "that proxy has not yet received from its agent the key that proxies use to "
+                    + "authenticate each other")
         }
         switch HopHeader.parse(received, nonce: nonce, keys: settings.keys) {
         case .incomplete: worker.noteUnfinished(self)
@@ -74,7 +74,9 @@ extension Session {
     }
 
     func connectArrived(_ arrival: Arrival) {
-        guard let local = worker.hopSettings?.server else { return decline("this node has no Postgres") }
+        guard let local = worker.hopSettings?.server else {
+            return decline("that proxy knows of no Postgres on its own node")
+        }
         // The other node's agent has chosen this standby, as it does when its clients come directly.
         if arrival.epoch == 0, worker.purpose == .reads {
             target = ProxyTarget(epoch: 0, address: local)

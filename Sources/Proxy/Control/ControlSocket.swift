@@ -107,7 +107,10 @@ final class ControlSocket {
                 return
             }
             if connections.count >= Limit.controlConnections {
-                send(.refused("\(Limit.controlConnections) connections are open already"), to: fd)
+                let why: String =
+                    "its control socket already has \(Limit.controlConnections) connections, which is the "
+                    + "limit (database clients do not count). Check which processes hold them"
+                send(.refused(why), to: fd)
                 close(fd)
                 return
             }
@@ -210,8 +213,9 @@ final class ControlSocket {
         switch book.take(directive) {
         case .stale(let highest):
             Log.info(
-                "ignored an outdated route from the agent: the proxy already knows of a newer "
-                    + "primary (of a later term)",
+                "ignored an outdated route from the agent: it names the primary of election term "
+                    + "\(directive.target?.epoch ?? 0), and the proxy already knows the primary of term "
+                    + "\(highest)",
                 [("epoch", "\(directive.target?.epoch ?? 0)"), ("seen", "\(highest)")])
             send(
                 .ignored(

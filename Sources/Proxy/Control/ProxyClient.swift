@@ -156,7 +156,9 @@ public final class ProxyClient {
     private func receive() {
         guard let socket else { return }
         guard let packet = Sockets.take(from: socket, atMost: Message.limit) else {
-            return lost("the proxy has closed the connection")
+            return lost(
+                "the proxy closed its control connection, possibly to restart. The agent keeps "
+                    + "trying to reconnect")
         }
         if !packet.isEmpty { take(Message(String(decoding: packet, as: UTF8.self))) }
     }

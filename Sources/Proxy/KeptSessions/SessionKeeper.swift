@@ -346,7 +346,8 @@ final class SessionKeeper {
     func log(_ dialogue: Dialogue) {
         guard let failure = dialogue.failures.first(where: { $0.obstacle != nil }) else { return }
         warning.log(
-            "a client session can't be moved to a new primary",
+            "a client session can't be moved to a new primary, because the proxy's query to read or "
+                + "restore the session's state failed",
             [("sqlstate", failure.state), ("error", failure.message)])
     }
 

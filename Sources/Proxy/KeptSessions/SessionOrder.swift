@@ -28,7 +28,7 @@ public enum SessionObstacle: String, Error, CaseIterable, Sendable {
     public var reason: String {
         switch self {
         case .passedThrough: "the proxy only relays this session and does not track its state"
-        case .login: "its login can't be repeated by the proxy on the new primary"
+        case .login: "the proxy can't log in again on the client's behalf"
         case .replication: "it is a replication connection"
         case .optedOut: "it has set \(SessionImage.optOut) to off"
         case .transaction: "its transaction runs longer than drain_timeout"
@@ -36,13 +36,14 @@ public enum SessionObstacle: String, Error, CaseIterable, Sendable {
         case .heldCursor: "it has a cursor WITH HOLD"
         case .advisoryLock: "it holds an advisory lock"
         case .computedSetting:
-            "it may have set a parameter whose name is computed at run time, which the proxy can't track"
+            "it may have set a parameter whose name is computed at run time, as in set_config($1, ...), "
+                + "which the proxy can't track"
         case .tooLarge:
             "it has more settings, prepared statements or other session state than the proxy can copy"
-        case .unreadable: "the proxy can't read its session state"
+        case .unreadable: "the proxy can't read the session's state"
         case .passwordChanged: "its role's password was changed"
         case .loginRefused: "the new primary refuses its login"
-        case .setting: "one of its settings can't be restored, or that setting's default has changed"
+        case .setting: "the proxy can't give it the same parameter settings on the new primary"
         case .statement: "one of its prepared statements can't be restored unchanged"
         case .notifications: "it may have missed a notification"
         case .history: "the new primary may be missing some of this session's commits"
@@ -54,10 +55,14 @@ public enum SessionObstacle: String, Error, CaseIterable, Sendable {
         }
     }
 
-    /// "2: it has temporary objects; 1: …"
+    /// "2 sessions, each because it has temporary objects; 1 session, because …"
     public static func listed(_ counts: [SessionObstacle: some BinaryInteger]) -> String {
-        allCases.compactMap { obstacle in counts[obstacle].map { "\($0): \(obstacle.reason)" } }
-            .joined(separator: "; ")
+        allCases.compactMap { obstacle -> String? in
+            guard let count = counts[obstacle] else { return nil }
+            let subject: String = count == 1 ? "1 session," : "\(count) sessions, each"
+            return "\(subject) because \(obstacle.reason)"
+        }
+        .joined(separator: "; ")
     }
 }
 
@@ -65,7 +70,8 @@ extension Refusal {
     static func cut(by obstacle: SessionObstacle) -> Refusal {
         Refusal(
             kind: nil, state: cut.state,
-            message: "\(cut.message), and the session can't move: \(obstacle.reason)",
+            message: "\(cut.message), and the proxy can't move this session to the new primary: "
+                + "\(obstacle.reason)",
             hint: cut.hint)
     }
 }

@@ -242,8 +242,7 @@ final class Worker: @unchecked Sendable {
         guard case .route(let route) = directive, route.keepsAddresses, now < route.validUntil,
             !obstacle.isEmpty
         else { return directive.holdReason(at: now) }
-        return "the \(route.target.name) can't be reached in a way that preserves the client's IP address: "
-            + "\(obstacle)"
+        return "none that this proxy can reach. Connecting to the \(route.target.name) failed: \(obstacle)"
     }
 
     func connectFailed(_ error: String) {
@@ -251,7 +250,10 @@ final class Worker: @unchecked Sendable {
         let now = BootClock.now()
         if !isFailing { failingSince = now }
         if now - failingSince >= .milliseconds(500) {
-            connectWarning.log("a server cannot be reached", [("error", error)])
+            let server: String = directive.target.map { "\($0.address)" } ?? ""
+            connectWarning.log(
+                "the proxy can't forward clients to Postgres, and retries while they wait",
+                [("server", server), ("error", error)])
         }
         (isFailing, obstacle) = (true, error)
         armRetry()
@@ -411,8 +413,8 @@ final class Worker: @unchecked Sendable {
 
     func notReplicated() {
         replicationWarning.log(
-            "a session was terminated: its commit was cancelled, "
-                + "and may not be on enough synchronous standbys")
+            "a session was terminated, because a cancel request may have ended its wait for synchronous "
+                + "standbys. Its transaction may be committed on the primary, but not on enough standbys")
     }
 
     // MARK: For sessions

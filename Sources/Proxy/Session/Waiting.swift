@@ -87,7 +87,7 @@ extension Session {
             let limit = worker.options.holdLimit
             if worker.counters.held.add(1, ordering: .relaxed).newValue > limit {
                 worker.counters.held.subtract(1, ordering: .relaxed)
-                let why = "\(limit) clients are waiting already"
+                let why = "the proxy's queue of clients that wait for one is full (\(limit) clients)"
                 return refuse(.nowhere(worker.purpose, why, kind: .crowded))
             }
             holdUntil = BootClock.now() + worker.options.holdTime

@@ -70,7 +70,9 @@ struct ChannelRebinding {
                 output.toServer += try translate(fromClient: frame).bytes
             } else {
                 guard max(unread.client.count, unread.server.count) > Limit.handshakeBytes else { return }
-                throw .protocolViolation("a message of the login is too long")
+                throw .protocolViolation(
+                    "an authentication message from the client or the server is "
+                        + "too long")
             }
         }
         output.toServer += unread.client

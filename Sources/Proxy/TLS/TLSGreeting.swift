@@ -109,7 +109,10 @@ extension Session {
                 return cancel(request)
             }
             guard first.kind == .session || first.kind == .replication else {
-                return refuse(.protocolViolation("this kind of request is not accepted inside TLS"))
+                return refuse(
+                    .protocolViolation(
+                        "protocol error: after the TLS handshake the client "
+                            + "must send a startup packet or a cancel request"))
             }
             if let refusal = greeting.refusal { return tell(refusal) }
             self.greeting?.login = bytes

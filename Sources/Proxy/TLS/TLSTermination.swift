@@ -88,7 +88,9 @@ final class TLSTermination {
     func noteForeignCertificate(at target: ProxyTarget?) {
         if foreign?.target != target, policy != nil {
             Log.notice(
-                "the proxy passes TLS through, because this node lacks the key of the server's certificate",
+                "the proxy passes TLS through without decrypting it, because this node lacks the "
+                    + "private key of the Postgres server's certificate. Clients can connect, but a "
+                    + "switchover ends their sessions",
                 [("server", target.map { "\($0.address)" } ?? "")])
         }
         (foreign, seen) = ((target, policy?.keys, .after(Limit.foreignCertificate)), nil)

@@ -121,8 +121,8 @@ extension Node {
     mutating func recordLostHold() {
         record(
             .archiveHoldLost, .alarm,
-            "the archive will have a gap if the primary is lost now. The standby \(me) exceeded "
-                + "max_slot_wal_keep_size, and removed its spare copy of WAL that the primary has "
-                + "not archived yet. Check WAL archiving on the primary")
+            "standbys keep WAL until the primary has archived it, but on \(me) that WAL exceeded "
+                + "max_slot_wal_keep_size and was removed. So the archive will have a gap if the "
+                + "primary is lost now. Check WAL archiving on the primary")
     }
 }

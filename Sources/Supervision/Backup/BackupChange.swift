@@ -17,7 +17,11 @@ extension Node {
         if let answer = refusal(to: change, document) { return answer }
         let next = document.changing(change)
         if next == document { return CommandAnswer(verdict: .accepted, lines: ["nothing had to be changed"]) }
-        if switchover.isRunning { return .tryAgain("a switchover is under way") }
+        if switchover.isRunning {
+            return .tryAgain(
+                "the change was not made, because a switchover is under way. Try again "
+                    + "afterwards")
+        }
         if !raft.canPropose {
             return .tryAgain("another change of the cluster's configuration is still in progress")
         }
@@ -59,7 +63,9 @@ extension Node {
         -> CommandAnswer?
     {
         if let known = document.rank(of: repository.location), known != rank {
-            return .refused("\(repository.location) is the \(known.rawValue) repository already")
+            return .refused(
+                "\(repository.location) is the \(known.rawValue) repository already. The cluster's two "
+                    + "backup repositories must be in different locations")
         }
         guard repository.bytes > BackupPolicy.mostBytes else { return nil }
         return .refused("the repository's settings may take at most \(BackupPolicy.mostBytes) bytes")

@@ -190,6 +190,7 @@ extension Node {
             "found \(founders.count) of the \(expected) nodes that bootstrap_expect asks for "
             + "in region \(home)"
             + (bootstrap.isDivided(withSource: settings.source != nil)
-                ? "; standby_source must be set on all of them, or on none" : "")
+                ? ". Nodes that differ from this one in having standby_source are not counted: "
+                    + "standby_source must be set on all of them, or on none" : "")
     }
 }

@@ -26,8 +26,8 @@ extension Rule {
 
     static let foundIntent = Rule(
         name: "found-intent",
-        why: "The bootstrap attempt is first recorded on disk, so that this member recognizes its data "
-            + "directory after a crash.",
+        why: "The agent notes on disk that it is creating the cluster, so that it can clean up if it "
+            + "crashes midway.",
         applies: { $0.isBootstrapLeader && $0.store.data.intent != .founding(attempt: $0.raft.term) },
         action: { node in
             var record = node.store.data
@@ -37,7 +37,8 @@ extension Rule {
 
     static let foundInitialize = Rule(
         name: "found-initialize",
-        why: "Bootstrap uses only an empty data directory, or one left by an unfinished attempt.",
+        why: "The agent is creating the cluster's first data directory, with initdb or by adopting "
+            + "existing data.",
         applies: { node in
             node.isBootstrapLeader && (node.postgres.state == .absent || node.hasForeignAttempt)
                 && node.mayTry(.initialize)
@@ -73,7 +74,8 @@ extension Rule {
 
     static let foundValid = Rule(
         name: "found-valid",
-        why: "This member bootstrapped the cluster, so its data directory is marked as valid.",
+        why: "The cluster's first data directory is complete, and the agent is recording that it is "
+            + "ready for use.",
         applies: { node in
             node.isBootstrapLeader && node.postgres.state == .stopped
                 && node.postgres.report?.foundingMarker == node.raft.term && node.store.data.state != .valid
@@ -87,7 +89,7 @@ extension Rule {
     static let foundWait = Rule(
         name: "found-wait",
         why: "No member can start Postgres until the leader has bootstrapped the cluster.",
-        remedy: "read the agent's log on the node that is bootstrapping the cluster",
+        remedy: "if this persists, read the agent's log on the leader, which bootstraps the cluster",
         applies: { $0.document?.systemIdentifier == nil },
         action: { node in
             if let why = node.postgres.report?.unusable ?? node.failureText, node.isBootstrapLeader {

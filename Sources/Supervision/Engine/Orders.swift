@@ -42,7 +42,10 @@ extension Node {
             record(.rewind, .notice, "\(me) is being rewound to \(plan.source.member)'s timeline")
         case .stop:
             guard !switchover.isRunning, let reason = stopWithoutSwitchover else { return announce(.stop) }
-            record(.stop, .warning, "\(me) is stopping Postgres without a switchover: \(reason)")
+            record(
+                .stop, .warning,
+                "\(me) is stopping Postgres without a switchover. Its agent was told to stop, and could "
+                    + "not hand over the primary role first: \(reason)")
         case .initialize: announce(.initialize)
         case .startStandby: announce(.startStandby)
         case .startPrimary: announce(.startPrimary)

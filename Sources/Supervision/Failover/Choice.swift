@@ -40,7 +40,7 @@ extension Node {
 
     func choose(with override: Override?) -> Choice {
         guard let document, let promotion = leadership?.promotion else {
-            return .wait("there is no cluster yet")
+            return .wait("the cluster has not been bootstrapped yet")
         }
         // The voters may have changed since the majority froze.
         guard let since = promotion.majorityFrozenAt, document.voters.isMajority(promotion.isFinal) else {
@@ -76,8 +76,8 @@ extension Node {
             // Only the member that began to open a timeline may continue from it.
             if isBound {
                 return .wait(
-                    "\(fuller.member) started timeline \(fuller.position.timeline), so it must "
-                        + "become the primary"
+                    "only \(fuller.member) may become the primary, because an unfinished promotion of "
+                        + "\(fuller.member) has already started timeline \(fuller.position.timeline)"
                 )
             }
         } else if let fuller, eligible.member == me {
@@ -86,13 +86,14 @@ extension Node {
         if let lag, !canCatchUp { return .wait(lag) }
         if isPaused, eligible.member != me {
             return .wait(
-                "\(eligible.member) would be promoted, but the cluster is paused: until it is "
-                    + "resumed, only the last primary may run as primary"
+                "\(eligible.member) would be promoted, but the cluster is paused: until you run "
+                    + "`matriarch resume`, only the last primary may run as primary"
             )
         }
         if failover.wasTransferred(to: eligible.member, within: raft.timings.lease, at: now) {
             return .wait(
-                "waiting for \(eligible.member), which was asked to take over as leader a moment ago")
+                "\(eligible.member) is the best member to promote, and was asked to take over a moment "
+                    + "ago. Waiting a few seconds for it to do so")
         }
         return .promote(eligible.member)
     }
@@ -154,8 +155,9 @@ extension Node {
         }
         let why = barred.isEmpty ? "" : " (\(barred.joined(separator: "; ")))"
         return
-            "every member that answered lacks valid data or may not be promoted\(why). Bring back a "
-            + "suitable member; \(Node.wayOut)"
+            "no member can be promoted now. Each one that responded has no usable data or is ruled "
+            + "out\(why). If only its tags rule a member out, `matriarch failover --force` shows "
+            + "how to promote it"
     }
 
     /// Decides between two members at the same position: the higher priority wins, else this member, which
@@ -201,7 +203,8 @@ extension Node {
         document.voters.all.filter { !promotion.isFinal($0) }.map { member in
             switch promotion.answer(of: member)?.verdict {
             case .pending(let why), .refused(let why): "\(member) (\(why))"
-            case .frozen, .noData, nil: "\(member)"
+            case .frozen, .noData: "\(member)"
+            case nil: "\(member) (no answer)"
             }
         }.joined(separator: ", ")
     }
@@ -226,7 +229,8 @@ extension Node {
         if !heard, !lastAnswered, override == nil, now - promotion.startedAt < settings.coldStartWait {
             return
                 "the last primary \(last?.name ?? "") has not answered since the cluster started. "
-                + "Waiting for it (at most cold_start_wait) before another member is promoted"
+                + "It may have the most WAL, so no standby is promoted until it answers or "
+                + "cold_start_wait (\(settings.coldStartWait.wholeSeconds) s) has passed"
         }
         // This machine may be an old snapshot, and the others hear it only after its original's silence.
         if formerAddress != nil, peers.openBeacon == nil, !postgres.wasPrimary, override == nil,
@@ -250,8 +254,9 @@ extension Node {
         if let lack = lackOfSourceWAL(at: choice.position.lsn, document) { return lack }
         let lag = choice.position.lsn.behind(furthestKnown(best, document, promotion).lsn)
         guard lag > document.maximumLagOnFailover else { return nil }
-        return "\(choice.member) is \(lag.byteSize) behind the last known WAL position, which exceeds "
-            + "maximum_lag_on_failover (\(document.maximumLagOnFailover.byteSize)). Bring back a member "
+        return "\(choice.member) is \(lag.byteSize) behind the last known WAL position. That exceeds "
+            + "maximum_lag_on_failover (\(document.maximumLagOnFailover.byteSize)), so it is not "
+            + "promoted. Bring back a member "
             + "that has the missing WAL; "
             + Node.wayOut
     }

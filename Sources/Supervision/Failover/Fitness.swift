@@ -54,14 +54,21 @@ extension Node {
             let places = [record, settings.member].map { isPort ? "port \($0.peerPort)" : $0.address }
             let text =
                 "the cluster knows it at \(places[0]), but it is now at \(places[1]). "
-                + "The cluster has not accepted this change"
+                + "The cluster has not recorded the new address yet"
             return Reason(.temporary, text)
         }
-        if rollback.isRolledBack { return "it was restored to an older state" }
+        if rollback.isRolledBack {
+            return "its agent's state file was restored to an older state, as from a VM snapshot"
+        }
         if duplicates.original != nil {
             return "its machine is a duplicate of a member, such as a cloned VM"
         }
-        if fence.report == nil { return Reason(.temporary, "the guard does not answer") }
+        if fence.report == nil {
+            return Reason(
+                .temporary,
+                "the guard does not answer (matriarch-guard, which supervises "
+                    + "Postgres)")
+        }
         if let unusable = postgres.report?.unusable { return "\(unusable)" }
         if postgres.report?.isTorn == true, !mustInstall, !mayCloneAsLeader {
             return Reason(.temporary, "a rewind of its data was interrupted")
@@ -80,7 +87,7 @@ extension Node {
         if holdsOtherSystem { return isReserve ? nil : upgradeRefusal.map { "\($0)" } }
         // The leader of a standby cluster is rewound to the source.
         if holdsLostBranch, !document.followsSource {
-            return "its WAL is on a timeline abandoned by `matriarch quorum force`"
+            return "its WAL has diverged: an earlier `matriarch quorum force` abandoned its timeline"
         }
         return nil
     }

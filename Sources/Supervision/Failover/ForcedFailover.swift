@@ -81,7 +81,8 @@ extension Node {
         next.overrides[next.overrides.count - 1].loss = loss
         record(
             .forcedFailover, .alarm,
-            "\(target) is being promoted, forced by \(override.by): \(loss.joined(separator: "; "))")
+            "\(target) is being promoted, forced by \(override.by). Possible data loss: "
+                + "\(loss.joined(separator: "; "))")
         drive(.propose(next))
         return CommandAnswer(verdict: .accepted, lines: lines, target: target)
     }
@@ -91,10 +92,12 @@ extension Node {
             // A hung primary can't switch over cleanly, and must be killed first.
             let isAllowed = document.durability.isQuorum || settings.hangFailover || isPaused
             let way =
-                "set hang_failover to `on` on \(me) and run `systemctl reload matriarchd`; then another "
+                "Set hang_failover to `on` on \(me) and run `systemctl reload matriarchd`; then another "
                 + "member takes over"
-            let reason = "\(me) is primary and hangs (\(hang)): \(hangOutcome)"
-            return .refused(isAllowed ? reason : "\(reason): \(way)")
+            let reason =
+                "--force can't replace a hung primary. \(me) is primary and hangs (\(hang)), "
+                + "and \(hangOutcome)"
+            return .refused(isAllowed ? reason : "\(reason). \(way)")
         }
         if writesAsPrimary {
             let reason =
@@ -109,7 +112,9 @@ extension Node {
         guard needsFreeze, raft.canPropose, let since = leadership?.promotion.majorityFrozenAt,
             now - since >= raft.timings.freezeGrace
         else {
-            let reason = decision.reason ?? "the leader \(me) is busy (rule \(decision.rule))"
+            let reason =
+                decision.reason ?? "the leader \(me) is in the middle of another step "
+                + "(\(decision.rule)). Try again in a few seconds"
             return .tryAgain("a failover can't be forced yet: \(reason)")
         }
         guard holdsBack(chooseFreshest()) else {
@@ -155,19 +160,19 @@ extension Node {
         let bytes = held.position.lsn.behind(known.lsn)
         var lines = [
             bytes == 0
-                ? "no WAL is known to be missing: \(held.member) has all WAL up to \(held.position)"
+                ? "\(held.member) has all WAL up to the last known WAL position, \(held.position)"
                 : "\(bytes) bytes of WAL are known to be lost, and the real loss may be larger. "
-                    + "\(held.member) has the most WAL, up to \(held.position), "
-                    + "and the last known WAL position is \(known)"
+                    + "The available WAL ends at \(held.position) (on \(held.member)), but the last "
+                    + "known WAL position is \(known)"
         ]
         lines += away.map { "\($0) is not reachable: \(lastHeard(of: $0))" }
         if let last = document.primary?.member, away.contains(last) {
             let age =
                 lastPrimaryBeaconAge.map { "in the last \(($0).milliseconds / 1000) s" }
-                ?? "since the last contact"
+                ?? "after the last known WAL position"
             lines.append(
-                "the writes made on \(last) \(age) are lost, unless another member has received "
-                    + "them. This member (\(me)) has no information about those writes"
+                "\(last) may have accepted more writes \(age), unknown to \(me). Any such writes are "
+                    + "lost, unless another member has received them"
             )
         }
         return lines

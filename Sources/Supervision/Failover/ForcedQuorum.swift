@@ -4,8 +4,8 @@ extension Rule {
     static let leftInVain = Rule(
         name: "left-in-vain",
         why:
-            "This member rejoins the old cluster, which is still running, because `matriarch "
-            + "quorum force` produced no leader.",
+            "`matriarch quorum force` produced no leader, and the old cluster is still running. This "
+            + "member is rejoining it.",
         applies: { $0.raft.leaderLeftInVain != nil }, action: { _ in .startOver })
 
     static let awaitLeftBehind = Rule(
@@ -16,8 +16,8 @@ extension Rule {
         action: { node in
             let left = max(1, (node.timeForLeftBehind.milliseconds + 999) / 1000)
             return .wait(
-                "waiting, because a primary excluded by `matriarch quorum force` may still write "
-                    + "for \(left) s")
+                "waiting \(left) s before a promotion, to avoid two primaries: a member excluded by "
+                    + "`matriarch quorum force` might still be running as primary")
         })
 }
 
@@ -44,7 +44,8 @@ extension Node {
             known.systemIdentifier != nil
         else {
             return .refused(
-                "\(me) can't force a quorum: run the command on another member")
+                "\(me) can't force a quorum, because it is a proxy member or does not belong to a "
+                    + "bootstrapped cluster. Run the command on a surviving data member")
         }
         if let reason = livingOriginal ?? refusalBesideLeader { return .refused(reason) }
         if let answer = prematureForce(known) { return answer }
@@ -79,7 +80,8 @@ extension Node {
     private var refusalBesideLeader: String? {
         // A leader that has missed several heartbeats may be gone.
         if rollback.verdict?.isLed == true {
-            return "the cluster has a leader, which will readmit \(me) automatically"
+            return "there is no need to force a quorum: the cluster has a leader, which will make \(me) "
+                + "a working member again automatically"
         }
         guard let leader = heardLeader, isLeader || now - raft.lastHeard < raft.timings.lease / 2 else {
             return nil
@@ -95,8 +97,9 @@ extension Node {
         if !isForsaken {
             let left = raft.timeoutForLeader - (now - raft.lastHeard)
             let reason =
-                "a leader was reachable a moment ago: the other members have "
-                + "\(left.milliseconds / 1000 + 1) s left to elect a new one"
+                "a quorum can't be forced yet: a leader was reachable a moment ago, so a normal "
+                + "election may still succeed. If none does, try again in "
+                + "\(left.milliseconds / 1000 + 1) s"
             return .tryAgain(reason)
         }
         guard duplicates.original == nil,
@@ -205,9 +208,11 @@ extension Node {
     }
 
     private func outlook(_ document: ClusterDocument, _ rest: Remainder, _ gone: [MemberID]) -> [String] {
-        var lines = [
-            "the new voters will be \(names(rest.voters)), in region \(rest.region), and the one "
-                + "with the most WAL will be promoted"
+        let voters: String = "\(names(rest.voters)), in region \(rest.region)"
+        var lines: [String] = [
+            rest.voters.count == 1
+                ? "the only voter will be \(voters), and it will be promoted"
+                : "the new voters will be \(voters), and the one with the most WAL will be promoted"
         ]
         if rest.syncMembers.count == 1, let last = rest.syncMembers.first,
             last == me
@@ -223,9 +228,9 @@ extension Node {
         if !gone.isEmpty {
             lines += [
                 "you risk two primaries, because \(names(gone)) may still be running, cut off from "
-                    + "this node. A primary among them keeps accepting writes as long as it reaches "
-                    + "a majority of \(names(document.voters.all)), and then until its lease "
-                    + "expires. First make sure that the cut-off members are switched off",
+                    + "this node. A primary among them keeps accepting writes while a majority of the "
+                    + "old voters (\(names(document.voters.all))) renews its lease. First make sure "
+                    + "that the cut-off members are switched off",
                 "a member that comes back rejoins as a new member. Writes that only it has are discarded. "
                     + "At most \(Divergence.keptBytes.byteSize) of their WAL is saved in "
                     + "<data_directory>.diverged/",

@@ -5,7 +5,8 @@ import Consensus
 extension Rule {
     static let startFrozen = Rule(
         name: "start-frozen",
-        why: "A stopped member must replay its WAL before it can report where that WAL ends.",
+        why: "Postgres is being started as a standby, so that it can replay its WAL and report where "
+            + "that WAL ends.",
         applies: { node in
             node.postgres.state == .stopped && node.hasUsableData && !node.canReopen
                 && node.startObstacle == nil
@@ -182,14 +183,14 @@ extension Node {
         }
         if mustInstall || mustUndo { return .pending("a major upgrade is changing its data directory") }
         if holdsOtherSystem { return .noData }
-        guard let guardReport = fence.report else { return .pending("the guard does not answer") }
+        guard let guardReport = fence.report else { return .pending("its matriarch-guard does not answer") }
         if guardReport.epoch != nil { return .pending("it is being fenced") }
         guard let report = postgres.report, postgres.state == .standby else {
             if let why = startFailure { return .refused(why) }
             return .pending(postgresCondition)
         }
         // The report may be older than the order, so a running `follow` counts as an open gate.
-        if case .follow? = jobs.foreground?.order { return .pending("replication is being started") }
+        if case .follow? = jobs.foreground?.order { return .pending("it has yet to stop replication") }
         guard report.gate == .closed else { return .pending("the walreceiver is being stopped") }
         guard let settled = report.settled else { return .pending(unsettledReason) }
         if isOnLostBranch(settled) { return .noData }

@@ -17,8 +17,8 @@ extension Node {
             let away = syncSet.members.filter { !here.contains($0) }.map { absence($0, promotion) }
             let members = syncSet.members.map(\.name).joined(separator: ", ")
             return "no member is promoted, because an acknowledged write could be lost. At least "
-                + "\(syncSet.frozenNeeded) of \(members) must answer and have usable WAL. That is "
-                + "not true of \(away.joined(separator: ", ")). Start or reconnect any member that "
+                + "\(syncSet.frozenNeeded) of \(members) must answer and have usable WAL. These do not: "
+                + "\(away.joined(separator: ", ")). Start or reconnect any member that "
                 + "is down; \(Node.wayOut)"
         }
         return nil
@@ -54,7 +54,7 @@ extension Node {
         case .pending(let why), .refused(let why): "\(member) (\(why))"
         case .noData: "\(member) (no valid data)"
         case .frozen: "\(member) (its WAL is incomplete or not in the cluster's history)"
-        case nil: "\(member)"
+        case nil: "\(member) (no answer)"
         }
     }
 

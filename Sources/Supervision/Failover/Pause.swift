@@ -17,7 +17,7 @@ extension Rule {
         action: { node in
             guard var document = node.document else { return .wait(nil) }
             document.pause = nil
-            return .propose(document, "the cluster's pause has reached its time limit")
+            return .propose(document, "the pause has reached its time limit, so automatic failover resumes")
         })
 
     static let paused = Rule(
@@ -27,7 +27,9 @@ extension Rule {
         applies: { $0.pausedPrimary != nil },
         action: {
             .release(
-                to: $0.pausedPrimary, "the cluster is paused: the leadership returns to the last primary")
+                to: $0.pausedPrimary,
+                "\($0.me) won the election, but can't be promoted while the cluster is paused. It hands "
+                    + "the leadership back to the last primary, \($0.pausedPrimary?.name ?? "")")
         })
 }
 
@@ -54,7 +56,7 @@ extension Node {
             isPaused
             ? "the cluster is paused\(end): no member will be promoted. Fencing stays on: a primary "
                 + "that can't reach a majority of the voters is still stopped"
-            : "the cluster is no longer paused"
+            : "the cluster is no longer paused: automatic failover is on again"
         record(isPaused ? .paused : .resumed, .warning, text)
     }
 

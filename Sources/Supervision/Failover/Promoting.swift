@@ -15,7 +15,10 @@ extension Rule {
         },
         action: { node in
             let timeline = node.leadership?.promotion.promoted?.timeline ?? 0
-            return .kill("it was promoted to timeline \(timeline) instead of the timeline reserved for it")
+            let expected = node.document?.primary?.timeline ?? 0
+            return .kill(
+                "it was promoted to timeline \(timeline), but the cluster had assigned timeline "
+                    + "\(expected) to this promotion. Standbys must not follow the wrong timeline")
         })
 
     static let openLineage = Rule(
@@ -80,7 +83,11 @@ extension Rule {
             guard case .promote(let member) = node.chooseFreshest() else { return .wait(nil) }
             let merit = node.hasMuchToReplay(node.me) ? "can accept writes sooner" : "has more WAL"
             let isReadier = node.merit(of: member).grade > node.merit(of: node.me).grade
-            return .release(to: member, isReadier ? "\(node.me) is not ready" : "\(member) \(merit)")
+            let why: String = isReadier ? "\(node.me) is not ready" : "\(member) \(merit)"
+            return .release(
+                to: member,
+                "\(node.me) lets \(member) become the primary instead, "
+                    + "because \(why)")
         })
 
     static let reserveTimeline = Rule(
@@ -104,13 +111,17 @@ extension Rule {
             + "it steps down.",
         applies: { $0.standIn != nil },
         action: { node in
-            .release(to: node.standIn, "\(node.me) can't determine where its own WAL ends")
+            .release(
+                to: node.standIn,
+                "\(node.me) can't determine where its own WAL ends, so it hands the failover over to "
+                    + "\(node.standIn?.name ?? "another member")")
         })
 
     static let awaitFreeze = Rule(
         name: "await-freeze",
         why: "The leader must know how much WAL the members have before it promotes one.",
-        remedy: "bring back the missing members, so that the failover loses no data",
+        remedy: "if this persists, bring back the members that `matriarch status` shows as unreachable, "
+            + "so that the failover loses no data",
         applies: { $0.needsFreeze },
         action: { node in
             switch node.chooseFreshest() {

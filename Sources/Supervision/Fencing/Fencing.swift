@@ -22,7 +22,7 @@ extension Rule {
         why: "Until matriarch-guard (the fencing process) answers, the agent can't know whether the local "
             + "Postgres may write.",
         remedy: "find out why matriarch-guard is not running on that member: read the guard's log",
-        applies: { $0.fence.report == nil }, action: { _ in .wait("the guard does not answer") })
+        applies: { $0.fence.report == nil }, action: { _ in .wait("matriarch-guard does not answer") })
 
     static let overthrown = Rule(
         name: "overthrown",
@@ -40,8 +40,8 @@ extension Rule {
     static let promotionAbandoned = Rule(
         name: "promotion-abandoned",
         why:
-            "pg_promote() can't be cancelled, so Postgres is killed if this member loses the "
-            + "leadership during the promotion.",
+            "Postgres is being killed: this member lost the leadership during its promotion, and "
+            + "pg_promote() can't be cancelled.",
         applies: { $0.isAlive && $0.isPromotionOrphaned },
         action: { .kill("this member's term as leader (\($0.armedEpoch ?? 0)) ended during the promotion") })
 
@@ -65,8 +65,8 @@ extension Rule {
 
     static let disarmTheDead = Rule(
         name: "disarm-the-dead",
-        why: "Postgres is down, and needs a new election before it can write again. Until then, "
-            + "matriarch-guard has nothing to fence.",
+        why: "Postgres is down, so the agent withdraws its permission to run as primary. Only a new "
+            + "election can restore that.",
         applies: { $0.armedEpoch != nil && !$0.isAlive && !$0.isEntitledToEpoch },
         action: { _ in .disarm })
 
@@ -82,24 +82,29 @@ extension Rule {
         action: { node in
             .release(
                 to: node.switchover.run?.target ?? node.restartCandidate,
-                "Postgres on \(node.me) was killed; its remaining processes are stuck in the kernel "
-                    + "and can't write"
+                "\(node.me) steps down as leader after Matriarch killed its Postgres. Some processes "
+                    + "are stuck in the kernel, but they can't write any more, so another member can "
+                    + "safely take over"
             )
         })
 
     static let unprovenDeath = Rule(
         name: "unproven-death",
         why:
-            "A leader whose Postgres can't be killed lets its lease expire, so that another member "
-            + "can become the leader.",
+            "Postgres had to stop, but its processes are stuck. This leader lets its lease expire, so "
+            + "that another can take over.",
         remedy: "repair the disk on which the Postgres processes are stuck, or reboot the machine",
         applies: { $0.isLeader && $0.isUnkillable && $0.armedEpoch == nil && !$0.isAlone },
-        action: { .abdicate("\($0.unkillable ?? ""): \($0.me) lets its lease expire") })
+        action: {
+            .abdicate(
+                "\($0.unkillable ?? ""). \($0.me) can't confirm that Postgres has stopped, "
+                    + "so it lets its lease expire before another member takes over")
+        })
 
     static let killUnarmed = Rule(
         name: "kill-unarmed",
-        why: "To prevent two primaries, Postgres is killed if it runs as primary while matriarch-guard "
-            + "enforces no lease.",
+        why: "Postgres is being killed to prevent two primaries: it runs as primary without the "
+            + "cluster's permission (a lease).",
         applies: { $0.isAlive && $0.armedEpoch == nil && $0.postgres.state == .primary },
         action: { _ in .kill("it runs as primary, but matriarch-guard is not enforcing a lease for it") })
 
@@ -125,7 +130,8 @@ extension Rule {
 
     static let leaseRunsOut = Rule(
         name: "lease-runs-out",
-        why: "Postgres is not started as the primary while the lease is about to expire.",
+        why: "Postgres stays stopped, because this member's permission to run the primary (its lease) "
+            + "is about to expire.",
         remedy: "bring back a majority of the voters",
         applies: { node in
             node.holdsPrimacy && node.postgres.state == .stopped && node.armedEpoch == node.raft.term

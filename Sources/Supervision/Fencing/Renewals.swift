@@ -40,10 +40,10 @@ extension Node {
         if isOpen, fence.suspends, fence.report?.suspensionEnd == nil {
             return .advice(
                 "lease",
-                "this member's matriarch-guard is from an earlier release, and ignores lease_expiry "
-                    + "= suspend",
-                remedy: "on that member, run `systemctl restart matriarchd`. This first makes another "
-                    + "member the primary, and then restarts both the agent and matriarch-guard")
+                "this member's matriarch-guard is from an earlier release, and ignores lease_expiry = "
+                    + "suspend. If the primary's lease expires, it kills Postgres instead of suspending it",
+                remedy: "on that member, run `systemctl restart matriarchd`. The command switches over "
+                    + "to another member, and then restarts both the agent and matriarch-guard")
         }
         let misses = renewals.nearMisses.filter { $0.length > lease / 2 && now - $0.at < Renewals.memory }
         guard let worst = misses.max(by: { $0.length < $1.length }) else {

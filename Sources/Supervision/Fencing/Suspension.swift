@@ -7,14 +7,19 @@ extension Rule {
     static let suspendedKill = Rule(
         name: "suspended-kill",
         why:
-            "A suspended primary that can't resume is killed. A clean shutdown would let it run "
-            + "statements without a lease.",
+            "Postgres was suspended when its lease expired, and is being killed: waking it for a clean "
+            + "shutdown could allow writes.",
         applies: { $0.isSuspended && $0.reasonNotToWake != nil },
-        action: { .kill("it is suspended, and \($0.reasonNotToWake ?? "")") })
+        action: {
+            .kill(
+                "its processes were suspended when the primary's lease expired. They can't be "
+                    + "resumed, because \($0.reasonNotToWake ?? "")")
+        })
 
     static let suspendedCampaign = Rule(
         name: "suspended-campaign",
-        why: "A suspended primary must win a new election to prove that no other member was promoted.",
+        why: "Postgres was suspended when its lease expired. To resume, this member must win an "
+            + "election, to rule out a new primary.",
         applies: { $0.isSuspended && ($0.isLeader ? $0.armedEpoch == $0.raft.term : !$0.raft.isResuming) },
         action: { _ in .campaign })
 
@@ -71,9 +76,11 @@ extension Node {
     fileprivate var reasonNotToWake: String? {
         guard let epoch = armedEpoch, isPrimaryOnRecord, hasOpenLineage, epoch >= view.lineage?.epoch ?? .max
         else { return "\(me) is no longer the cluster's primary" }
-        if Generation(of: epoch) != Generation(of: raft.term) { return "a new quorum was forced" }
-        if isStopping || jobs.foreground != nil { return "Postgres has to be stopped" }
-        if view.isDemoting { return "the cluster was demoted" }
+        if Generation(of: epoch) != Generation(of: raft.term) { return "`matriarch quorum force` was run" }
+        if isStopping || jobs.foreground != nil {
+            return "the agent is shutting down, or is running another operation on Postgres"
+        }
+        if view.isDemoting { return "the cluster was demoted to a standby cluster" }
         if switchover.isRunning { return "a switchover is under way" }
         return isHeldForUpgrade || holdsOtherSystem ? "an upgrade is under way" : nil
     }

@@ -47,7 +47,8 @@ extension Rule {
     /// (protocol: A disk that refuses).
     static let unwrittenHandover = Rule(
         name: "unwritten-handover",
-        why: "A primary that can't write its state file switches over to another member as a precaution.",
+        why: "The agent can't write to its state directory, so it switches the primary over to another "
+            + "member as a precaution.",
         applies: { $0.unwrittenTarget != nil },
         action: { node in
             guard let target = node.unwrittenTarget, var document = node.document else { return .wait(nil) }
