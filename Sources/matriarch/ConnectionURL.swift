@@ -33,7 +33,9 @@ enum URLFormat: String, CaseIterable {
     private var drivers: String {
         switch self {
         case .libpq: "psql, psycopg, pgx, Ruby's pg"
-        case .single: "node-postgres, SQLAlchemy, Django, asyncpg, lib/pq, Ruby's URI.parse"
+        case .single:
+            "a single host, for node-postgres, SQLAlchemy, Django, asyncpg, lib/pq, Ruby's "
+                + "URI.parse"
         case .jdbc: "Java"
         }
     }
@@ -132,14 +134,18 @@ struct ConnectionURL {
                     "asyncpg: pass command_timeout=15 to connect() \(limit)", "lib/pq: \(dialer)",
                 ]
             // The driver can take twice its timeout to report the error.
-            case .jdbc: ["Java: append &socketTimeout=8 (this also limits each statement to 8 s)"]
+            case .jdbc:
+                [
+                    "Java: append &socketTimeout=8 (the error can take twice that long; this also limits "
+                        + "each statement to 8 s)"
+                ]
             }
         let first =
-            "if a host loses power, a statement that waits for its reply can hang. To get an error within "
+            "if a database host loses power, a running query can hang. To get an error within "
             + "about 15 s:"
         let caution =
-            "\nThe TCP user timeout also closes a connection if the server reads none of its data for 10 s. "
-            + "Leave it out for a restore or a large COPY."
+            "\ntcp_user_timeout also closes a connection if the server reads no data from it for 10 s. "
+            + "For a restore or a large COPY, remove that setting from the URL or the dialer."
         return ([first] + lines).joined(separator: "\n  ") + (format == .jdbc ? "" : caution)
     }
 

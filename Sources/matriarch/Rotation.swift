@@ -45,7 +45,9 @@ struct Rotation {
         let request = subject.merging(values) { $1 }
         var wanted = try submit(request)
         var poller = StatusPoller(conversation)
-        var lacking = "this node has no confirmation yet that the rotation was committed"
+        var lacking =
+            "this node does not know yet whether a majority of the voters has stored the new "
+            + "secret or password"
         let outcome = try poller.wait(Self.timeout, every: .milliseconds(100)) {
             status throws(Failure) -> (StatusReport, RotationProgress)? in
             guard let status, let told = status.document, told >= wanted else { return nil }

@@ -47,8 +47,8 @@ extension Rule {
     static let changeLease = primaryChange(
         "change-lease",
         why:
-            "The setting lease_duration is being changed. For safety, a shorter value applies even "
-            + "before the change is committed.",
+            "The setting lease_duration is being changed. If the new value is lower, it applies "
+            + "even before it is committed.",
         \.nextLease
     ) { document, lease in
         (document.leaseMilliseconds, document.wantedLeaseMilliseconds) = (lease, nil)
@@ -99,7 +99,8 @@ extension Node {
         } else {
             if let reason = changesBlocked(document) { return reason }
             if document.durability.isJoint, change.mode != nil {
-                return "the set of synchronous standbys is being changed"
+                return "synchronous_mode can't be changed while the set of synchronous standbys is being "
+                    + "changed. Try again in a moment"
             }
         }
         return change.onlyTakesBack ? nil : absence(for: change, document)

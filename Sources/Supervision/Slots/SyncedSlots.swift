@@ -5,8 +5,8 @@ import Consensus
 extension Rule {
     static let releaseSyncedSlots = Rule(
         name: "release-synced-slots",
-        why: "After a demotion, Postgres restarts with slot synchronization off, so that leftover "
-            + "synced slot copies can be dropped.",
+        why: "The cluster was demoted. Postgres restarts so that its copies of the old logical "
+            + "slots can be dropped.",
         applies: { node in
             node.asksToReleaseSlots && node.jobs.background == nil
                 && (node.isLeader ? node.slotReleaser : node.freshBeacon?.slotLoader) == node.me

@@ -28,7 +28,9 @@ extension Rule {
         })
 
     static let askSource = Rule(
-        name: "ask-source", why: "Before and after a demotion the leader checks the state of the other site.",
+        name: "ask-source",
+        why: "For `matriarch cluster demote`, the leader checks the site that is to take over the "
+            + "writes.",
         applies: { $0.askedSource != nil && $0.jobs.checkpoint == nil && $0.mayTry(.surveySource) },
         action: { node in
             guard let login = node.askedSource, let document = node.document else { return .wait(nil) }
@@ -52,7 +54,8 @@ extension Rule {
             guard !node.hasUsedTerm else {
                 return .release(
                     to: node.restartCandidate,
-                    "a new leader election is needed before the cluster can become a standby cluster")
+                    "a new leader election is needed before the cluster can become a standby cluster. "
+                        + "The election starts automatically")
             }
             document = document.following(server, by: node.me, in: node.raft.term)
             document.keepsOperatorPassword = !node.settings.namesOperatorPassword
@@ -63,8 +66,8 @@ extension Rule {
     static let awaitSource = Rule(
         name: "await-source",
         why:
-            "A demoted cluster accepts no writes. Its last primary stays down, so the other site can "
-            + "trust its shutdown.",
+            "This cluster was demoted. Its primary stays stopped, so that the other site can "
+            + "take over without losing writes.",
         remedy: "run `matriarch cluster promote` at the other site",
         applies: { $0.view.isDemoting && ($0.isLeader || $0.isPrimaryOnRecord) },
         action: { node in
@@ -189,7 +192,9 @@ extension Node {
         guard let server = look.server else { return look.silence }
         let wait =
             server.isPrimary
-            ? nil : "that site is not promoted yet: run `matriarch cluster promote` at that site"
+            ? nil
+            : "it is not promoted yet, and is still a standby. To let it take over the writes, run "
+                + "`matriarch cluster promote` at that site"
         return objection(toDemotingFor: server) ?? look.failure ?? wait
     }
 

@@ -27,8 +27,8 @@ extension Node {
         let objection = objection(toDemotingFor: server) ?? look.failure
         guard objection != nil || server.isPrimary || isSettledForStop else {
             return .tryAgain(
-                "a demotion can begin only after the primary has accepted writes for "
-                    + "\(Node.leastOpenTime.wholeSeconds) s")
+                "the primary has only just started to accept writes. The demotion waits "
+                    + "\(Node.leastOpenTime.wholeSeconds) s, so that the other site can find this primary")
         }
         if let why = objection ?? refusalToStop(for: server, look.comparison) {
             return .refused("the other site (\(server.host)) can't take over: \(why)")
@@ -40,9 +40,8 @@ extension Node {
         if dryRun { return CommandAnswer(verdict: .accepted, content: plan(server, look, loss, document)) }
         if isUntold, let loss {
             return .refused(
-                "the cluster has not been demoted yet, because data could be lost. If you "
-                    + "demote it, note that \(loss). Repeating the same command, with no extra flag, "
-                    + "accepts this loss and demotes the cluster")
+                "the cluster was not demoted, because data could be lost: \(loss). To accept this "
+                    + "loss and demote the cluster, repeat the same command")
         }
         if isOpen, !server.isPrimary, let step = leadership?.demotion.nextStep(at: sourceLookBegan) {
             leadership?.demotion.want(step)
@@ -78,7 +77,7 @@ extension Node {
 
     /// A cluster that can't open is demoted as it stands.
     private func demotionWait(_ document: ClusterDocument) -> String? {
-        if document.systemIdentifier == nil { return "the cluster has no database yet" }
+        if document.systemIdentifier == nil { return "the cluster has not been initialized yet" }
         if switchover.isRunning || requests.restart != nil { return "a switchover or a restart is under way" }
         if isOpen, let reason = changesBlocked(document) { return reason }
         guard raft.canPropose else {
@@ -109,7 +108,7 @@ extension Node {
     private func refusalToStop(for server: SourceView.Server, _ comparison: WALComparison?) -> String? {
         guard isOpen, !server.isPrimary, let written = postgres.report?.position?.lsn else { return nil }
         guard let replayed = foreignStandby?.replayed else {
-            return "no standby of another site streams from \(me): see `matriarch status` at the other site"
+            return "it does not stream from \(me). Run `matriarch status` at that site to see why"
         }
         let lag = min(replayed, server.position.lsn).behind(written)
         guard lag > Node.mostSourceLag else {
@@ -134,15 +133,16 @@ extension Node {
         if isEndKnown, comparison?.hasAllOfOwn == true { return nil }
         let fate =
             "those writes are discarded when this cluster follows that site. Each member saves "
-            + "at most \(Divergence.keptBytes.byteSize) of that WAL in <data_directory>.diverged"
+            + "at most \(Divergence.keptBytes.byteSize) of the discarded WAL in "
+            + "<data_directory>.diverged"
         let source = server.isPrimary ? "the other site, which already accepts writes," : "the other site"
         if let comparison, let fork = comparison.shared, fork.lsn < comparison.own.lsn {
             let amount = (isEndKnown ? "" : "at least ") + fork.lsn.behind(comparison.own.lsn).byteSize
-            return "\(source) lacks \(amount) of WAL that this cluster wrote after position \(fork): "
-                + "\(fate)"
+            return "\(source) lacks \(amount) of WAL that this cluster wrote after position \(fork), "
+                + "and \(fate)"
         }
         if comparison?.isDifferent == true {
-            return "\(source) lacks writes that were made on this cluster: \(fate)"
+            return "\(source) lacks writes that were made on this cluster, and \(fate)"
         }
         let doubt =
             isEndKnown || isOpen
@@ -206,7 +206,9 @@ extension Node {
             var next = document
             if next.source == nil { next.demotion = login } else { next.source?.login = login }
             _ = propose(
-                next, "the connection settings for the other site were changed at an operator's request")
+                next,
+                "`matriarch cluster demote` changed the connection settings for the site that this "
+                    + "cluster is to follow")
             return .tryAgain("the connection settings for the other site are being committed")
         }
         guard document.demotion == nil else { return answerAboutStop(document) }
@@ -250,7 +252,9 @@ extension Node {
             return .tryAgain("another change of the cluster's configuration is still in progress")
         }
         guard let look = leadership?.source.takeFreshView(at: now), promotedSource == nil else {
-            return .tryAgain("checking the state of the other site")
+            return .tryAgain(
+                "the demotion is not undone yet, because the check of whether the other site was "
+                    + "promoted has not finished. Try again")
         }
         let warnings = [risk] + look.doubts.map { "the other site may already accept writes (\($0))" }
         let lines =

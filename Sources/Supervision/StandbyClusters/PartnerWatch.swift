@@ -89,7 +89,10 @@ extension Node {
         let isOther = !found.isOwnPrimary(askedBy: plan) && found.failure == nil
         let server = found.server.flatMap { systems.contains($0.systemIdentifier) && isOther ? $0 : nil }
         if server == nil, let doubt = found.doubts.first, isOpen, !partner.isUnanswered {
-            record(.note, .notice, "\(me) can't tell whether the other site accepts writes: \(doubt)")
+            record(
+                .note, .notice,
+                "\(me) can't tell whether the other site accepts writes (\(doubt)). This regular "
+                    + "check detects a split brain between two sites, and will be repeated")
         }
         partner.asked(finding: server, isSure: outcome.result == .done && found.doubts.isEmpty, at: now)
         guard let server, server.isPrimary, checksForSuccessor else { return }

@@ -9,7 +9,9 @@ struct ShutdownCheck: Sendable {
     private static let longestPause = Duration.seconds(15)
 
     /// Why the source may have written unseen since its primary was last seen to run.
-    private var doubt: String? = "the leader has not seen the source cluster running since its election"
+    private var doubt: String? =
+        "this cluster's current leader did not see the source cluster running before the "
+        + "shutdown"
     private var primaryAt: Position?
     /// The most WAL that any host of the source has shown since then.
     private(set) var furthest: Position?
@@ -27,13 +29,15 @@ struct ShutdownCheck: Sendable {
         }
         doubt = doubt ?? view.blindness ?? view.port.lapse
         if let last, now - last.at > Self.longestPause {
-            doubt = doubt ?? "the source cluster was not checked for \((now - last.at).milliseconds / 1000) s"
+            doubt =
+                doubt ?? "this cluster did not monitor the source cluster for "
+                + "\((now - last.at).milliseconds / 1000) s"
         }
         guard let server = view.server else { return }
         if server.systemIdentifier != system {
             doubt =
-                doubt ?? "a different database system answered at \(server.host), so the source cluster "
-                + "could not be checked: the system identifier differs"
+                doubt ?? "the server at \(server.host) is not the source cluster (its system identifier "
+                + "differs). Check that address"
         } else if furthest.map(server.position.isPast) ?? true {
             furthest = server.position
         }
@@ -45,14 +49,20 @@ struct ShutdownCheck: Sendable {
 
     /// Nil if the shutdown record that ends here is the last thing that the source wrote.
     func doubt(aboutShutdownAt end: Position) -> String? {
-        if let doubt { return doubt }
+        let unsure =
+            "commits may be missing if the source cluster was started again after its shutdown. "
+            + "Matriarch can't rule that out"
+        if let doubt { return "\(unsure): \(doubt)" }
         if let furthest, furthest.isPast(end) {
-            return "the source cluster's WAL has reached \(furthest), which is past its shutdown record"
+            return "the source cluster's WAL has reached \(furthest), which is past its shutdown "
+                + "record, so later commits may be missing"
         }
         guard let primaryAt, primaryAt.timeline == end.timeline else {
-            return "the source cluster's primary was not seen running on timeline \(end.timeline)"
+            return "\(unsure): when this cluster last saw the source cluster's primary, that primary "
+                + "was not on timeline \(end.timeline)"
         }
-        return primaryAt.lsn < end.lsn ? nil : "the source cluster was started again after its shutdown"
+        return primaryAt.lsn < end.lsn
+            ? nil : "the source cluster was started again after its shutdown, so later commits may be missing"
     }
 }
 

@@ -24,8 +24,8 @@ extension Rule {
     static let recordSource = Rule(
         name: "record-source",
         why:
-            "As a routine step, a standby cluster records its source's timelines, "
-            + "and which member replicates from the source.",
+            "This standby cluster updates its record of the cluster that it follows, such as the "
+            + "timeline. This is routine.",
         applies: { node in
             (node.followsSourceAsLeader || node.leavesFromUnknownTimeline) && node.raft.canPropose
                 && node.nextSourceRecord != nil
@@ -34,15 +34,15 @@ extension Rule {
 
     static let passSourceOn = Rule(
         name: "pass-source-on",
-        why: "The leader of a standby cluster hands the leadership to another member when its "
-            + "Postgres has failed.",
+        why: "Postgres has failed on this member, so another member takes over as the leader of "
+            + "this standby cluster.",
         applies: { $0.followsSourceAsLeader && $0.hasFailedAsHead && $0.nextHead != nil },
         action: { .release(to: $0.nextHead, "Postgres on \($0.me) has failed") })
 
     static let dropReinit = Rule(
         name: "drop-reinit",
-        why: "The `matriarch reinit` request is cancelled, because the source cluster has a different "
-            + "system identifier.",
+        why: "`matriarch reinit` is cancelled: the source to be cloned now has another system "
+            + "identifier than this cluster.",
         applies: { $0.followsSourceAsLeader && $0.isCloneAsked && $0.otherSystemAtSource != nil },
         action: { node in
             var record = node.store.data
@@ -197,7 +197,8 @@ extension Node {
         if let other = otherSystem(at: server) ?? (isCloneAsked ? nil : sourceMismatch) { return other }
         if server.position.timeline < timeline {
             return "it went back from timeline \(timeline) to the older timeline "
-                + "\(server.position.timeline)"
+                + "\(server.position.timeline). Possible causes are a restore from a backup, or a "
+                + "former primary that answers at that address"
         }
         guard server.position.timeline > timeline else {
             guard server.isPrimary, let own = leadership?.source.last?.view.own, own.timeline == timeline,

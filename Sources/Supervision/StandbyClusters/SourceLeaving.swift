@@ -22,7 +22,9 @@ extension Node {
             return .tryAgain("another change of the cluster's configuration is still in progress")
         }
         guard let look = leadership?.source.takeFreshView(at: now) else {
-            return .tryAgain("the source cluster has not answered yet")
+            return .tryAgain(
+                "the cluster is not promoted yet, because its check of the source cluster has not "
+                    + "finished. Try again")
         }
         guard let end = look.shutdown ?? postgres.report?.position, document.counts(end, of: me),
             !isOnLostBranch(end)
@@ -38,15 +40,12 @@ extension Node {
         let shutdown =
             look.shutdownTime.map { ["the received WAL ends with the source cluster's shutdown at \($0)"] }
             ?? []
-        guard force || losses.isEmpty else {
-            let (facts, remedy) = ((shutdown + losses).joined(separator: "; "), Node.remedyForLoss(look))
-            return .refused("\(facts). \(remedy). Alternatively, accept the risk with --force")
-        }
+        guard force || losses.isEmpty else { return .refused(Node.refusalToPromote(losing: losses, look)) }
         let steps = [
-            "this cluster stops following the source cluster at WAL position \(end). "
-                + "A member that has all WAL up to that position will be promoted",
-            "if the source cluster runs again and has not been demoted, drop its replication "
-                + "slot \(document.sourceSlot). Otherwise that slot will retain WAL",
+            "this cluster stops following the source cluster at WAL position \(end). A member "
+                + "that has all WAL up to that position becomes the primary",
+            "if the source cluster runs as a primary after this, drop the replication slot "
+                + "\(document.sourceSlot) there. Otherwise that slot will retain WAL",
         ]
         let lines = losses.map(AnswerLine.warning) + (shutdown + steps).map(AnswerLine.plain)
         if dryRun { return CommandAnswer(verdict: .accepted, content: lines) }
@@ -68,15 +67,24 @@ extension Node {
         return CommandAnswer(verdict: .accepted, content: lines)
     }
 
+    private static func refusalToPromote(losing losses: [String], _ look: SourceView) -> String {
+        let facts = losses.joined(separator: "; ")
+        let time =
+            look.shutdownTime.map { " The received WAL ends with the source cluster's shutdown at \($0)." }
+            ?? ""
+        return "the promotion is refused: \(facts).\(time) \(remedyForLoss(look)). "
+            + "Alternatively, accept the risk with --force"
+    }
+
     /// What an operator can do so that a promotion loses nothing.
     private static func remedyForLoss(_ look: SourceView) -> String {
         look.server?.isPrimary == true
             ? "Demote the source cluster, or shut it down cleanly"
-            : "Do these steps in order: (1) keep the applications away from the source cluster, and "
-                + "start it if it is stopped, so that it can send its remaining WAL; "
-                + "(2) wait until `matriarch status --check` passes on this "
-                + "cluster; (3) shut the source cluster down cleanly; (4) run `matriarch cluster promote` "
-                + "again"
+            : "This cluster must see the source shut down cleanly. Do these steps in order: (1) "
+                + "keep the applications away from the source cluster, and start it if it is stopped, "
+                + "so that it can send its remaining WAL; (2) wait until `matriarch status --check` "
+                + "passes on this cluster; (3) shut the source cluster down cleanly; (4) run "
+                + "`matriarch cluster promote` again"
     }
 
     /// A leader that did not stream during the shutdown gets the rest from a standby of the source.
@@ -107,12 +115,10 @@ extension Node {
                     + "which this cluster will not receive after its promotion")
         } else if look.shutdown == nil {
             losses.append(
-                "the received WAL does not end with a shutdown of the source cluster, so that cluster's "
-                    + "last commits may be missing")
+                "this cluster has not received a shutdown record from the source cluster, so the "
+                    + "source's last commits may be missing")
         } else if let doubt = leadership?.source.proof.doubt(aboutShutdownAt: end) {
-            losses.append(
-                "the source cluster may have been started again after its shutdown, so later "
-                    + "commits may be missing (\(doubt))")
+            losses.append(doubt)
         }
         if let seen = leadership?.source.proof.furthest, seen.lsn > end.lsn {
             losses.append(
@@ -124,7 +130,11 @@ extension Node {
                 "the source cluster's current state is uncertain, so it may still accept writes (\($0))"
             }
         }
-        if sourceMismatch != nil { losses.append("the source cluster's WAL differs from this cluster's") }
+        if sourceMismatch != nil {
+            losses.append(
+                "an earlier comparison found that the source cluster's WAL differs from this "
+                    + "cluster's, so their data may differ")
+        }
         return losses + [look.mismatch].compactMap(\.self)
     }
 

@@ -10,8 +10,9 @@ extension Node {
         guard let major = server.upgrade?.upperBound else {
             return "its system identifier is \(server.systemIdentifier), and this cluster's is \(system)"
         }
-        return "it runs PostgreSQL \(major) with another system identifier, as after a major upgrade. "
-            + "`matriarch upgrade --to \(major)` clones the source cluster again"
+        return "it runs PostgreSQL \(major) with another system identifier, as after a major "
+            + "upgrade. To follow it, run `matriarch upgrade --to \(major)` on this cluster, which "
+            + "clones the source cluster again"
     }
 
     var otherSystemAtSource: String? { leadership?.source.last?.view.server.flatMap(otherSystem) }
@@ -19,7 +20,9 @@ extension Node {
     /// Why `reinit` can't clone the source for this leader of a standby cluster.
     var refusalToCloneSource: CommandAnswer? {
         guard let look = leadership?.source.last?.view else {
-            return .tryAgain("the source cluster has not answered yet")
+            return .tryAgain(
+                "the command was not carried out, because the first check of the source cluster has "
+                    + "not finished. Try again in a moment")
         }
         guard look.server != nil else {
             return .refused(
@@ -41,7 +44,9 @@ extension Node {
         if let refusal = refusalToEndPause(of: document.members.map(\.id)) { return refusal }
         if let reason = mixedVersions { return .refused(reason) }
         guard let look = leadership?.source.last?.view else {
-            return .tryAgain("the source cluster has not answered yet")
+            return .tryAgain(
+                "the command was not carried out, because the first check of the source cluster has "
+                    + "not finished. Try again in a moment")
         }
         guard let server = look.server, server.isPrimary, let majors = server.upgrade,
             let system = document.systemIdentifier, server.systemIdentifier != system
@@ -52,7 +57,8 @@ extension Node {
         }
         guard majors.upperBound == programs.major else {
             return .refused(
-                "the source cluster runs PostgreSQL \(majors.upperBound): use --to \(majors.upperBound)")
+                "a standby cluster must run the same version as its source, and the source cluster "
+                    + "runs PostgreSQL \(majors.upperBound): use --to \(majors.upperBound)")
         }
         let lines = [
             "all members will stop PostgreSQL \(majors.lowerBound). The leader will then clone "

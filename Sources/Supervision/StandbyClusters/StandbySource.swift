@@ -133,7 +133,8 @@ public struct SourceView: Hashable, Codable, Sendable {
         /// The end of that primary's WAL at the last of them.
         public var primaryAt: Position?
         /// Why that primary may have started again since.
-        public var lapse: String? = "the current leader has not streamed from the source cluster's primary"
+        public var lapse: String? =
+            "this cluster's current leader has not streamed from the source cluster's primary"
 
         public init() {}
     }

@@ -6,8 +6,8 @@ import Consensus
 extension Rule {
     static let unfollowedSource = Rule(
         name: "unfollowed-source",
-        why: "Writes are refused to prevent a split brain, because standby_source is set but this "
-            + "cluster does not replicate from it.",
+        why: "The setting standby_source says that another site is the primary, so writes are "
+            + "refused to prevent a split brain.",
         remedy:
             "to follow the source cluster, run `matriarch cluster demote`. To accept writes on "
             + "this cluster instead, first make sure that the other site accepts no writes. Then "
@@ -21,8 +21,8 @@ extension Rule {
 
     static let recordFormerSource = Rule(
         name: "record-former-source",
-        why: "A promoted cluster remembers its former source cluster, so that a leftover "
-            + "standby_source does not block writes.",
+        why: "This promoted cluster updates its record of the cluster that it used to follow. "
+            + "This is routine.",
         applies: { $0.isLeader && $0.nextFormerSource != nil && $0.isOpen && $0.raft.canPropose },
         action: { node in node.nextFormerSource.map { .propose($0.document, $0.text) } ?? .wait(nil) })
 }
@@ -66,11 +66,12 @@ extension Node {
     fileprivate var nextFormerSource: (document: ClusterDocument, text: String)? {
         guard var document, document.source == nil else { return nil }
         if isPartnerGone {
+            let hosts = (document.partner?.hosts ?? []).map(\.description).joined(separator: ", ")
             document.partner = nil
             return (
                 document,
-                "the other site has not answered for a week, so this cluster no longer checks "
-                    + "whether that site accepts writes"
+                "the other site (\(hosts)) has not answered for a week. Unless standby_source names "
+                    + "that site, this cluster no longer checks it for a split brain"
             )
         }
         if document.lacksFormerSource {
@@ -78,8 +79,8 @@ extension Node {
             document.formerSource = hostsToExempt()
             return (
                 document,
-                "the hosts of the former source cluster were recorded, so that a leftover "
-                    + "standby_source setting does not block writes"
+                "this cluster was promoted earlier, so a standby_source setting that is left over "
+                    + "from that time does not block its writes. It is safer to remove the setting"
             )
         }
         guard let exempt = document.formerSource, !exempt.allSatisfy((settings.source?.hosts ?? []).contains),
@@ -88,7 +89,11 @@ extension Node {
         let kept = exempt.filter(namedSources.flatMap { $0 ?? [] }.contains)
         guard kept != exempt else { return nil }
         document.formerSource = kept
-        return (document, "no member has the former source cluster in standby_source any more")
+        return (
+            document,
+            "hosts of the former source cluster were removed from standby_source on all members. "
+                + "Adding those hosts to the setting again would block writes"
+        )
     }
 
     var namesUnfollowedSource: Bool {

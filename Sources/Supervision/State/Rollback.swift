@@ -33,14 +33,17 @@ public struct RollbackVerdict: Hashable, Codable, Sendable {
 extension Rule {
     static let rolledBackFence = Rule(
         name: "rolled-back-fence",
-        why: "This member was restored to an older state, as from a snapshot. Its Postgres is killed "
-            + "to prevent a split brain.",
+        why: "This member was restored to an older state (such as a snapshot). Its Postgres is "
+            + "killed to prevent a split brain.",
         applies: { $0.rollback.isRolledBack && $0.isAlive },
-        action: { _ in .kill("this member was restored to an older state, as from a snapshot") })
+        action: { _ in
+            .kill(
+                "this member was restored to an older state (such as a snapshot), which risks a split brain")
+        })
 
     static let rolledBack = Rule(
         name: "rolled-back",
-        why: "A member that was restored to an older state, as from a snapshot, must be admitted "
+        why: "A member that was restored to an older state (such as a snapshot) must be admitted "
             + "again by the leader.",
         remedy: Node.rollbackRemedy,
         applies: { $0.rollback.isRolledBack },
@@ -48,16 +51,17 @@ extension Rule {
             if node.isStopping { return node.farewell }
             if node.rollback.verdict?.isLed == true { return .startOver }
             return .wait(
-                "this member was restored to an older state, as from a snapshot. Only a leader "
-                    + "can admit it to the cluster again, and there is no leader")
+                "this member was restored to an older state (such as a snapshot). Only a leader can "
+                    + "admit it to the cluster again, and there is no leader")
         })
 }
 
 /// Detects that a member came back with an older state (protocol: Rolled back).
 extension Node {
     fileprivate static let rollbackRemedy =
-        "start the other members, so that they elect a leader, which admits the restored member "
-        + "again. If too few voters are left for an election, run `matriarch quorum force`"
+        "start the other members, so that they elect a leader. The leader then admits the "
+        + "restored member automatically. If too few voters are left for an election, run "
+        + "`matriarch quorum force`"
 
     /// How far the member's state file was seen to get; nil when it was never heard.
     public func witnessed(of member: MemberID) -> UInt64? {
@@ -113,8 +117,8 @@ extension Node {
         let names = restored.map(\.name).joined(separator: ", ")
         return .init(
             reason:
-                "\(names) can't vote after being restored to an older state, as from a snapshot. "
-                + "Other members have seen a newer version of the agent's state file",
+                "\(names) can't vote after being restored to an older state (such as a snapshot). "
+                + "The other members noticed that the agent's state file has gone back in time",
             remedy: Node.rollbackRemedy)
     }
 
@@ -154,9 +158,10 @@ extension Node {
         rollback.accept(verdict)
         record(
             .rolledBack, .alarm,
-            "this member was restored to an older state, as from a snapshot, and must not vote "
-                + "until it is admitted again. It started with version \(store.ledger.began) of its "
-                + "state file, but \(sender.member) has already seen version \(verdict.reached)"
+            "this member was restored to an older state (such as a snapshot). It does not vote "
+                + "until a leader admits it again, which is automatic. Its agent's state file is at "
+                + "write number \(store.ledger.began), but \(sender.member) has already seen number "
+                + "\(verdict.reached)"
         )
         persist()
     }

@@ -111,7 +111,7 @@ extension Node {
         }
         var next = document
         next.switchover = nil
-        abandonSwitchover(because: "the switchover was aborted at an operator's request")
+        abandonSwitchover(because: "it was aborted at an operator's request")
         drive(.propose(next))
         return CommandAnswer(verdict: .accepted, lines: ["\(me) stays primary"])
     }

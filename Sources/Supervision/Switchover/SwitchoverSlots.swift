@@ -32,7 +32,8 @@ extension Node {
     /// On the primary: why consumers of logical slots would be harmed if `target` took over now.
     func slotsLeft(behindBy target: MemberID) -> String? {
         if slots.areKnown, slots.own == nil {
-            return "the logical slots of \(me) have not been listed yet"
+            return "the agent on \(me) has not read the list of logical slots from Postgres yet: wait, "
+                + "and try again"
         }
         guard let theirs = report(of: target)?.report else { return nil }
         if let left = theirs.unprotectedSlots {

@@ -3,8 +3,8 @@ import Consensus
 extension Rule {
     static let switchoverOvertaken = Rule(
         name: "switchover-overtaken",
-        why: "A switchover is not carried out if it was requested before the last leader election, or "
-            + "has already been tried.",
+        why: "An unfinished switchover request is cleared, because it was already tried or is "
+            + "older than the last election.",
         applies: { node in
             guard node.writesAsPrimary, let intent = node.document?.switchover else { return false }
             return intent.term != node.raft.term || intent.from != node.me
@@ -23,7 +23,8 @@ extension Rule {
 
     static let switchoverLostTarget = Rule(
         name: "switchover-lost-target",
-        why: "The target can't take over, so the switchover is abandoned before clients must wait.",
+        why: "The chosen standby can't take over, so the switchover is abandoned. The primary has "
+            + "not been stopped.",
         applies: { node in
             guard let run = node.switchover.run, !run.isClosed else { return false }
             return node.refusalToGoOn(with: run) != nil
@@ -221,7 +222,7 @@ extension Node {
         let timeout = max(Timings.switchoverTimeout, raft.timings.bootWait * 2)
         if run.phase == .preparing, now - run.progressedAt > timeout {
             return refusal(of: run.target, unlessVoter: false, in: document?.wantedRegion)
-                ?? backlog(of: run.target) ?? "the switchover took too long to begin"
+                ?? backlog(of: run.target) ?? "its preparation made no progress for \(timeout.wholeSeconds) s"
         }
         if awaitsTarget(of: run) { return nil }
         let isReconnecting = isRegionReconnecting || now - run.startedAt <= Node.reconnectTime
@@ -239,7 +240,7 @@ extension Node {
     }
 
     mutating func abandonSwitchover(because reason: String) {
-        record(.switchoverAbandoned, .warning, reason)
+        record(.switchoverAbandoned, .warning, "the switchover was abandoned: \(reason)")
         switchover.abandon(at: now)
         if let job = jobs.cancelSwitchoverCheckpoint() { emit(.cancelOrder(job.id)) }
     }

@@ -12,15 +12,18 @@ extension Rule {
             else { return .wait(nil) }
             let isMoving = document.wantedRegion != document.primaryRegion
             if isMoving, document.durability.isQuorum, !document.hasSyncSetMoved(to: target, from: node.me) {
-                return .wait("waiting for standbys in \(document.wantedRegion) to become synchronous")
+                return .wait(
+                    "the votes move to \(document.wantedRegion) once standbys there have become "
+                        + "synchronous")
             }
             if let late = node.reconnectingMember {
-                return .wait("waiting for \(late) to stream from \(node.me)")
+                return .wait("the voters are changed for the switchover once \(late) streams from \(node.me)")
             }
             guard node.hasJustPromised(target), !isMoving || Voters(voters).isMajority(node.hasJustPromised)
             else {
                 return .wait(
-                    "waiting for a fresh heartbeat from \(target), because the election will need its vote")
+                    "\(target) is made a voter for the switchover once a fresh heartbeat shows that it "
+                        + "is reachable")
             }
             document.loan = VoteLoan(
                 target: target, before: document.voters.current,
@@ -31,7 +34,8 @@ extension Rule {
 
     static let returnVote = Rule(
         name: "return-vote",
-        why: "A member that was made a voter for a switchover stays a voter only if it became the primary.",
+        why: "The switchover target was made a voter. If it did not become the primary, the "
+            + "previous voters are now restored.",
         applies: { node in
             guard node.writesAsPrimary, !node.switchover.isRunning, let document = node.document else {
                 return false
@@ -42,7 +46,10 @@ extension Rule {
             guard var document = node.document, let target = document.loan?.target else { return .wait(nil) }
             if let voters = node.votersBeforeLoan {
                 document.voters = Voters(document.voters.current, next: voters)
-                return .propose(document, "\(target) did not take over, so the previous voters are restored")
+                return .propose(
+                    document,
+                    "\(target) was made a voter for a switchover but is not the primary, so the previous "
+                        + "voters are restored")
             }
             document.loan = nil
             return .propose(document, "")
@@ -93,8 +100,8 @@ extension Node {
         guard !Voters(voters).isMajority({ $0 != target }) else { return [line] }
         return [
             line,
-            "keep \(target) running and reachable until it is primary: during that time, "
-                + "no leader can be elected without it",
+            "keep \(target) running and reachable until it is primary. If \(target) fails during "
+                + "the switchover, too few voters are left to elect any primary",
         ]
     }
 
@@ -139,8 +146,8 @@ extension Node {
         }
         guard !document.voters.isMajority({ $0 != loan.target }) else { return nil }
         return
-            "there is no leader, and none can be elected without \(loan.target), which was made "
-            + "a voter for a switchover. Bring \(loan.target) back. If it is gone for good, run "
-            + "`matriarch quorum force` on another member"
+            "there is no leader, and none can be elected without \(loan.target): since a "
+            + "switchover made it a voter, every majority needs its vote. Bring \(loan.target) "
+            + "back. If it is gone for good, run `matriarch quorum force` on a surviving member"
     }
 }

@@ -99,7 +99,8 @@ extension ClusterDocument {
     /// Why a command that needs one version on all members is refused; nil when it is not.
     public var unfinishedUpgrade: String? {
         guard let upgrade, upgrade.phase.keepsReserve else { return nil }
-        return "the upgrade to PostgreSQL \(upgrade.to) is not finished: run `matriarch upgrade finish` first"
+        return "the previous upgrade to PostgreSQL \(upgrade.to) is not finished: run "
+            + "`matriarch upgrade finish` first"
     }
 
     func advancingUpgrade(

@@ -35,10 +35,18 @@ extension Node {
                 "the upgrade would lose WAL that is not archived yet, because archiving is failing: "
                     + "\(failure)")
         }
-        if isFormerWALUnarchived { return .tryAgain("the WAL of a former primary is still being archived") }
+        if isFormerWALUnarchived {
+            return .tryAgain(
+                "the upgrade can't begin yet, because the WAL of a former primary is still being "
+                    + "archived. Try again later")
+        }
         guard isOpen, isClusterSettled, let system = document.systemIdentifier,
             let present = postgres.report?.version.flatMap({ Int($0.prefix { $0.isNumber }) })
-        else { return .tryAgain("the voters or the synchronous standbys are being changed") }
+        else {
+            return .tryAgain(
+                "the upgrade can't begin yet, because the voters or the synchronous standbys are "
+                    + "being changed. Try again in a moment")
+        }
         guard programs.major > present else {
             return .refused("the cluster is on PostgreSQL \(present): --to must name a later version")
         }
@@ -93,7 +101,8 @@ extension Node {
             if member.id == upgrade.reserve {
                 let able = upgrade.awaited.compactMap(document.member).filter { !$0.neverLeads }
                 let risk =
-                    ". Until the upgrade is finished, no standby outside the zone of \(me) can take over"
+                    ". Until the upgrade is finished, only standbys in the same zone (such as a rack) as "
+                    + "\(me) can take over"
                 return "\(member.id) keeps the data of PostgreSQL \(upgrade.from), and stays stopped "
                     + "until `matriarch upgrade finish`. `matriarch upgrade rollback` returns to that "
                     + "data"
@@ -186,9 +195,9 @@ extension Node {
         }
         if !upgrade.isTended, let failure = upgrading.tendingFailure {
             warnings.append(
-                "backups may fail or queries may be slow. The step that updates the backup "
-                    + "repository and the planner statistics after a version change failed, and will be "
-                    + "tried again: \(failure)")
+                "backups may fail or queries may be slow, because Matriarch could not update the "
+                    + "backup repository or the planner statistics after the version change. It will try "
+                    + "again. The error was: \(failure)")
         } else if upgrade.isInForce, !upgrade.isTended {
             warnings.append(
                 "the planner's statistics are being gathered: queries may be slow until that is done")

@@ -35,8 +35,8 @@ extension Rule {
         why: "Postgres is not started or promoted while an upgrade or its rollback is still "
             + "switching between versions.",
         remedy:
-            "wait while a majority of the voters is up. Matriarch then completes the version change, "
-            + "or undoes it if it fails. If too many voters are down, bring them back",
+            "if a majority of the voters is up, just wait: Matriarch completes the version "
+            + "change, or undoes it if it fails. Otherwise bring the missing voters back",
         applies: { ($0.isHeldForUpgrade || $0.isDataBarred) && !killUnarmed.applies($0) },
         action: { .wait($0.view.upgrade?.summary) })
 
@@ -59,8 +59,8 @@ extension Rule {
 
     static let leaveToOwnSystem = Rule(
         name: "leave-to-own-system",
-        why: "This member's data belongs to another PostgreSQL version, so it hands the "
-            + "leadership to another member.",
+        why: "This member's data is from before the cluster's upgrade or rollback, so another "
+            + "member must be the leader.",
         applies: { node in
             node.holdsOtherSystem && node.isLeader && !node.isReserve && !node.isAlone
                 && (!node.view.followsSource || node.nextHead != nil)
@@ -79,7 +79,8 @@ extension Rule {
         action: {
             .wait(
                 $0.upgradeRefusal ?? $0.postgres.report?.unusable
-                    ?? "this member's data directory can't be read")
+                    ?? "this member should keep the old data for a rollback, but its data directory can't "
+                    + "be read at the moment")
         })
 
     static let cloneOtherSystem = Rule(
@@ -102,7 +103,7 @@ extension Rule {
             }
             var record = node.cloningRecord
             record.divergence = nil
-            return .giveUp(record, reason)
+            return .giveUp(record, "\(reason), so this member is cloned again")
         })
 }
 

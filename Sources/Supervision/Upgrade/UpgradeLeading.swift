@@ -6,8 +6,8 @@ extension Rule {
     static let callOffUpgrade = Rule(
         name: "call-off-upgrade",
         why:
-            "pg_upgrade and the linking of data files are cancelled "
-            + "when the upgrade can't continue or the node stops.",
+            "The running upgrade step is being cancelled, because the upgrade can't continue or "
+            + "this agent is stopping.",
         applies: { node in
             guard let job = node.jobs.foreground, !job.isCancelled, case .upgrade(let plan) = job.order
             else { return false }
@@ -17,7 +17,10 @@ extension Rule {
             case .prepare, .install, .undo, .tend, .tidy: return false
             }
         },
-        action: { .cancelOrder($0.upgradeObstacle ?? "the upgrade was interrupted on this member") })
+        action: { node in
+            let reason = node.isStopping ? "this member's agent is stopping" : "the upgrade can't continue"
+            return .cancelOrder(node.upgradeObstacle ?? reason)
+        })
 
     static let abandonUpgrade = Rule(
         name: "abandon-upgrade",
@@ -83,7 +86,8 @@ extension Rule {
 
     static let switchVersion = Rule(
         name: "switch-version",
-        why: "The cluster switches to the upgraded data when the standbys have it on disk.",
+        why: "The standbys that the upgrade waited for have the upgraded data, so the cluster now "
+            + "switches to the new version.",
         applies: { $0.ledUpgrade?.phase == .relinking && $0.raft.canPropose && $0.standbysToRelink.isEmpty },
         action: { node in node.document.map { .propose($0.switchingVersion(), "") } ?? .wait(nil) })
 
@@ -157,7 +161,7 @@ extension Node {
             {
                 return backlog
             }
-            return isOpen ? nil : "\(me) no longer accepts writes as primary"
+            return isOpen ? nil : "\(me) stopped accepting writes while the upgrade was being prepared"
         case .stopping:
             if isAlive { return nil }
             if postgres.report?.settled == nil { return "Postgres on \(me) did not stop cleanly" }
@@ -166,7 +170,7 @@ extension Node {
                 ? nil : standbysBehindStop.first.map { "\($0) has not received the primary's last WAL" }
         case .relinking where now - max(upgrading.since, upgrading.progressedAt) >= Node.relinkTimeout:
             return standbysToRelink.first.map {
-                "\($0) did not link its data files for the new version in time"
+                "\($0) took too long to prepare its data directory for the new version"
             }
         case .relinking where now - upgrading.since >= upgradeTimeout && raft.canPropose:
             // A standby may be heard and yet hear nothing, as after a change of its address.

@@ -225,10 +225,11 @@ struct RestoreCommand: Subcommand {
 
     private func warnOfUnreadableRecord(_ why: String) {
         Transcript.complain(
-            "warning: the access rules (pg_hba.conf) come from the backup, and may be outdated. "
-                + "Matriarch's own record in the repository can't be read (\(why)). The restore may "
-                + "also follow a timeline that a restored copy of the cluster wrote. Before you use "
-                + "the restored data, check that it is the original cluster's\n"
+            "warning: the file matriarch.json in the backup repository can't be read "
+                + "(\(why)).\nWithout it, the access rules (pg_hba.conf) come from the backup, and may "
+                + "be outdated.\nAlso, if a copy of this cluster has archived WAL to the same "
+                + "repository, the restore may replay that copy's changes. Check the restored data "
+                + "before you use it\n"
         )
     }
 

@@ -51,7 +51,10 @@ struct AccountCommand: Subcommand {
             do throws(PostgresError) {
                 _ = try access.accounts(host: member.address, port: member.postgresPort).perform(request)
             } catch {
-                warn("could not end the user's sessions on \(member.name): \(error.advice)")
+                let cause = error.kind == .unreachable ? error.serverMessage : error.advice
+                warn(
+                    "the change was made, but any open sessions of the user on \(member.name) could "
+                        + "not be terminated: \(cause)")
             }
         }
     }

@@ -54,8 +54,9 @@ struct ChangeCommand: Subcommand {
         if code == .done, let closing { conversation.tell(closing) }
         let late =
             "the change was not complete within \(timeout.wholeSeconds) s, but the cluster keeps "
-            + "trying: "
-        return code ?? fail(poller.codeWhenLate, late + (told ?? "see `matriarch status`"))
+            + "trying. "
+        let state = told.map { "Last known state of \($0). " } ?? ""
+        return code ?? fail(poller.codeWhenLate, "\(late)\(state)See `matriarch status`")
     }
 
     /// The state of the member that the command names.

@@ -15,7 +15,8 @@ struct ConfigCommand: Subcommand {
         // A shorter lease takes effect only after the longer one has expired everywhere.
         let change = ChangeCommand(conversation: conversation, timeout: .seconds(90), show: show)
         var waiting: String?
-        let code = change.run(closing: "The change is committed for all members", isRepeatable: true) {
+        let closing = "Done: the requested settings are stored for all members"
+        let code = change.run(closing: closing, isRepeatable: true) {
             let now = Self.waiting(for: wanted, in: $0)
             if let now, now != waiting { conversation.tell(now) }
             waiting = now
@@ -55,8 +56,8 @@ struct ConfigCommand: Subcommand {
         }
         let names = pending.filter(\.reachable).map(\.name).joined(separator: ", ")
         return
-            "TLS is at the stage '\(security.tls.rawValue)': waiting for "
-            + "\(names.isEmpty ? "the primary" : names) to apply the change"
+            "the TLS change is in progress: waiting for \(names.isEmpty ? "the primary" : names) "
+            + "to apply it"
     }
 
     private func lines() -> Conversation.Reply<[SharedSettingLine]> {

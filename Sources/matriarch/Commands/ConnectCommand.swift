@@ -43,8 +43,9 @@ struct ConnectCommand: Subcommand {
             return becomePsql(at: place)
         }
         warn(
-            "give psql the current password, or run `matriarch password rotate operator` to set "
-                + "a new one. Alternatively, \(elsewhere)")
+            "give psql the current password of \(configuration.operatorRole), or set a new "
+                + "password for that role with `matriarch password rotate operator`. Alternatively, "
+                + "\(elsewhere)")
         unsetenv("PGPASSWORD")
         return becomePsql(at: place.filter { $0.key != "password" })
     }
@@ -85,7 +86,7 @@ struct ConnectCommand: Subcommand {
         }
         let send: RelayedSession.Send = { [conversation] in conversation.progress(after: $0) }
         do { try RelayedSession(send).end() } catch {
-            warn("\(error)")
+            warn("the fallback login, which needs no password, also failed (\(error))")
             return nil
         }
         Transcript.complain(news)

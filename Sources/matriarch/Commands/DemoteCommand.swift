@@ -27,7 +27,7 @@ struct DemoteCommand: Subcommand {
         if !asks { steps.lines.forEach(conversation.tell) }
         guard !asks || conversation.isAgreed(to: steps.lines) else { return .refused }
         var reply = ask(
-            arguments, ifLate: "the cluster may already have been demoted: repeat the command to find out")
+            arguments, ifLate: "the cluster may or may not be demoted. Repeat the command to find out")
         if invocation.wantsJSON { reply.value?.content.insert(contentsOf: steps.content, at: 0) }
         return reply.then { answer in
             if invocation.wantsJSON { StandardOutput.write(jsonOf: answer) }
@@ -49,6 +49,7 @@ struct DemoteCommand: Subcommand {
             }
             return last.code == .tryAgain ? nil : last
         }
-        return reply ?? .init(code: .tryAgain, failure: "\(last.failure ?? "no answer"); \(state)")
+        let status = last.failure ?? "no answer"
+        return reply ?? .init(code: .tryAgain, failure: "timed out, and \(state). Last status: \(status)")
     }
 }
