@@ -58,11 +58,13 @@ public enum RefusalReason: Hashable, Sendable, CustomStringConvertible {
             "that node has a different cluster secret; if that node belongs to this cluster, "
                 + "copy this cluster's secret file to it"
         case .retiredSecret(let file, let node):
-            "that node's cluster secret was rotated and is no longer valid. If that node belongs to this "
+            "that node still uses an old cluster secret, which is no longer valid after a rotation. "
+                + "If that node belongs to this "
                 + "cluster, copy \(file) from \(node) to that node's cluster_secret_file. Then restart "
                 + "matriarchd on that node"
         case .ownSecretRetired:
-            "that node says that this node's cluster secret was rotated and is no longer valid. Copy the "
+            "that node says that this node uses an old cluster secret, which is no longer valid after a "
+                + "rotation. Copy the "
                 + "current secret to this node's cluster_secret_file, and restart matriarchd. That node's "
                 + "log names the file that holds the current secret"
         case .proofRefused(let why):
@@ -171,9 +173,12 @@ enum Farewell {
                 + (theirs.upperBound < ours.lowerBound ? "on this node" : "on that node")
         case .tooManyLinks(let limit): "it has reached its limit of \(limit) incoming peer connections"
         case .malformed(let what): "this node sent \(what)"
-        case .namesAnother(let name): "this node calls itself '\(name)', but its certificate has another name"
+        case .namesAnother(let name):
+            "this node's certificate is not issued for its node_name '\(name)'. Give this node a "
+                + "certificate for that name"
         case .retiredSecret(let file, let node):
-            "this node's cluster secret was rotated and is no longer valid; copy \(file) from \(node) to "
+            "this node still uses an old cluster secret, which is no longer valid after a rotation. "
+                + "Copy \(file) from \(node) to "
                 + "this node's cluster_secret_file and restart matriarchd"
         case .otherSecret, .ownSecretRetired, .proofRefused, .noSecret, .noCertificate, .otherCertificate,
             .revoked, .refusedByPeer:

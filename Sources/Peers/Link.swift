@@ -16,7 +16,7 @@ enum LinkEnd: Equatable, CustomStringConvertible {
         case .lost(let reason): reason
         case .refused(let reason): "\(reason)"
         case .oneself: "the peer's address points to this node itself"
-        case .dropped: "the connection is no longer needed"
+        case .dropped: "this node closed the connection on purpose, as it is no longer needed"
         }
     }
 }
@@ -167,7 +167,7 @@ final class Link {
 
     private func greet(_ frame: Frame) {
         guard frame.kind == .hello else {
-            return refuse(.malformed("a message of kind \(frame.kind) before the handshake"))
+            return refuse(.malformed("an unexpected packet (type '\(frame.kind)') before the handshake"))
         }
         guard frame.version == Frame.greetingVersion else {
             let known = Frame.greetingVersion

@@ -32,7 +32,9 @@ public struct CertificateError: Error, Equatable, Sendable, CustomStringConverti
                 + "must be in \(authorities)"
             return
         case .secret:
-            description = "cannot issue a certificate for '\(name)' from the cluster secret: \(reason)"
+            description =
+                "cannot issue a certificate for '\(name)' from the cluster secret, because OpenSSL failed "
+                + "(\(reason)). Possible cause: this machine's OpenSSL configuration"
             return
         }
         description =

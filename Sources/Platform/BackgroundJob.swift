@@ -39,8 +39,8 @@ public final class BackgroundJob: Sendable {
         if let limit, limit.isReached {
             loop.after(.zero) { [name] in
                 fail(
-                    "the \(name) job was not started, because \(limit.most) earlier runs of it have "
-                        + "not finished")
+                    "the background task named '\(name)' was not started, because earlier tasks of its "
+                        + "kind have not finished (at most \(limit.most) may run at once)")
             }
             return
         }

@@ -11,9 +11,9 @@ public enum GuardFailure: Error, Hashable, Sendable, CustomStringConvertible {
 
     public var description: String {
         switch self {
-        case .gone(let reason): "the guard is gone: \(reason)"
-        case .silent: "the guard does not answer"
-        case .garbled(let packet): "matriarch-guard sent an unknown message: \(packet)"
+        case .gone(let reason): "there is no connection to matriarch-guard (\(reason))"
+        case .silent: "matriarch-guard does not answer"
+        case .garbled(let packet): "matriarch-guard sent an unknown message (\(packet))"
         }
     }
 }
@@ -229,7 +229,7 @@ public final class GuardLink {
 
     /// Ends the connection on our side; pending requests fail.
     public func close() {
-        tearDown(.gone("this process closed the connection"))
+        tearDown(.gone("Matriarch itself closed the connection"))
     }
 
     /// It may be we who were held up, with the answer long there: that must not cost a healthy Postgres.

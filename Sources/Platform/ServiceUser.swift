@@ -50,7 +50,9 @@ public struct ServiceUser {
         let (count, group) = (getgroups(Int32(groups.count), &groups), getegid())
         defer {
             if seteuid(0) != 0 || setegid(group) != 0 || setgroups(Int(max(0, count)), groups) != 0 {
-                Log.warning("cannot regain root privileges")
+                Log.warning(
+                    "this process cannot regain root privileges after acting as the user with ID \(uid), "
+                        + "so its next steps may fail for lack of permission")
             }
         }
         try takeGroups()

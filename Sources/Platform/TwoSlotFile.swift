@@ -88,7 +88,9 @@ public struct TwoSlotFile: Sendable {
         }
         if payload.count > Self.payloadLimit {
             throw SystemError(
-                call: "store", code: EFBIG, detail: "\(paths[slot]): at most \(Self.payloadLimit) bytes fit")
+                call: "store", code: EFBIG,
+                detail: "the agent's state was not saved in \(paths[slot]), because it has "
+                    + "\(payload.count) bytes and at most \(Self.payloadLimit) bytes fit")
         }
         try write(Self.encode(payload, sequence), to: paths[slot])
         next = (1 - slot, sequence + 1)

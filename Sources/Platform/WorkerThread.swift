@@ -12,7 +12,8 @@ public final class WorkerThread: Sendable {
         public let thread: String
         public let capacity: Int
         public var description: String {
-            "the worker thread \(thread) is stuck or overloaded: \(capacity) jobs are queued already"
+            "Matriarch's internal thread named '\(thread)' is stuck or overloaded "
+                + "(its queue is full, with \(capacity) waiting)"
         }
     }
 

@@ -13,8 +13,8 @@ struct CopyCheck {
         let marks = [RewindTarget.name, "matriarch.new_wal", "matriarch.old_wal"].map(copy.data)
         if let mark = ([copy.tornMarker] + marks).first(where: Files.exists) {
             throw refusal(
-                "the copy was taken during a clone, a rewind or a move of the WAL directory (\(mark) "
-                    + "exists): adopt another copy")
+                "the copy may be incomplete. \(mark) shows that it was taken while the member was "
+                    + "being cloned, being rewound, or moving its WAL directory. Adopt another copy")
         }
         for subpath in try subpaths() where !Files.isDirectory(copy.data(subpath)) {
             guard let target = Files.target(of: copy.data(subpath)) else { continue }
@@ -56,9 +56,10 @@ struct CopyCheck {
         if case .success([]) = used { return }
         for path in try tablespacesInWAL() where try used.get().contains(where: { Files.isSame($0, path) }) {
             throw refusal(
-                "recovery of the copy would create a tablespace in \(path), but another data directory on "
-                    + "this machine uses that path. Adopt the copy on another machine, or take a new copy "
-                    + "after the next checkpoint")
+                "recovery of the copy would replay a CREATE TABLESPACE in \(path), but another data "
+                    + "directory on this machine uses that path. Adopt the copy on another machine. Or take "
+                    + "a new copy after the original server's next checkpoint, so that recovery starts "
+                    + "after that statement")
         }
     }
 

@@ -33,7 +33,8 @@ package struct CopySettings {
         let kept = try keys(in: shared).filter { !Self.originKeys.contains($0) }
         if !kept.isEmpty {
             notes.append(
-                "these cluster-wide settings of the original cluster are kept in postgresql.conf: "
+                "these settings of the original cluster keep their values, and move to this copy's "
+                    + "postgresql.conf: "
                     + kept.joined(separator: ", "))
         }
         let removed = Set(try [main, automatic, shared].flatMap(keys)).intersection(Self.originKeys)

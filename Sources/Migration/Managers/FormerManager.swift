@@ -43,9 +43,10 @@ struct FormerManager {
             sessions?.hasStandbys != false
         else { return [] }
         return [
-            "Patroni is not paused, so a Patroni on another machine would promote a standby. Start Patroni "
-                + "here again. Then \(Manager.patroni.remedy). Only if no Patroni runs on any machine, "
-                + "stop Postgres yourself instead, and run adopt again"
+            "Patroni is not paused, so a Patroni on another machine would promote a standby. If Patroni "
+                + "still runs on any machine, start it here again, then \(Manager.patroni.remedy). "
+                + "If Patroni is already stopped on every machine, just stop Postgres here yourself. "
+                + "In both cases, run adopt again afterwards"
         ]
     }
 
@@ -144,7 +145,11 @@ struct FormerManager {
                 slots.permanent
             ),
             ("adopt removes this library from shared_preload_libraries", loadsRepmgr ? ["repmgr"] : []),
-            ("Patroni's files are moved to \(OriginalFiles.name)", patroni?.files ?? []),
+            (
+                "Patroni's files are moved to the subdirectory \(OriginalFiles.name) of the data "
+                    + "directory",
+                patroni?.files ?? []
+            ),
         ]
         return lists.filter { !$0.1.isEmpty }.map { "\($0.0): \($0.1.joined(separator: ", "))" }
     }

@@ -47,9 +47,9 @@ public struct ReleaseByHand {
         if let signOfSuccessor {
             throw PostgresError.refused(
                 Self.doing,
-                "\(signOfSuccessor). First release \(names), and start Postgres on each. If any of "
-                    + "them is a primary, create standby.signal in this node's data directory. Then, "
-                    + "in either case, run this command again")
+                "\(signOfSuccessor). First release \(names), and start Postgres on each. If all of "
+                    + "them are standbys, run this command again. If one is a primary, create "
+                    + "standby.signal in this node's data directory, and then run this command again")
         }
         return [
             "WARNING: this node will start as a primary, because it was the primary when its agent "
@@ -88,12 +88,16 @@ public struct ReleaseByHand {
         }
         for port in ports {
             guard let doubt = doubt(about: other, port) else { continue }
+            let proxy =
+                port == other.postgresPort
+                ? "" : "A proxy on that port may forward to another member, so check \(other.id) itself. "
+            let remedy =
+                "If \(other.id) is a standby whose proxy still runs, release \(other.id) first. If another "
+                + "member is now the primary, create standby.signal in this node's data directory"
             throw PostgresError.refused(
                 Self.doing,
-                "\(other.id) may be a primary, or may follow a newer one. The port \(port) of "
-                    + "\(other.id) is open, and \(doubt). If \(other.id) is a standby whose proxy still "
-                    + "runs, release that node first. If it is the primary, create standby.signal in this "
-                    + "node's data directory")
+                "\(other.id) may be a primary, or a standby of a primary that replaced this node. "
+                    + "The port \(port) of \(other.id) is open, and \(doubt). \(proxy)\(remedy)")
         }
         return !ports.isEmpty
     }

@@ -27,7 +27,8 @@ struct ReleasedAccess {
         let kind = isEncrypted ? "hostssl" : "host"
         let own =
             [
-                "# From `matriarch release`.", "# A local superuser without a password.",
+                "# From `matriarch release`.",
+                "# This superuser logs in over the Unix socket by peer authentication, without a password.",
                 peerLine(credentials.adminRole),
                 "host  all,replication  \"\(credentials.adminRole)\"  all  reject",
                 "# Replication. Add a line here for each further standby.",
@@ -37,7 +38,8 @@ struct ReleasedAccess {
         let superuser = peerLine(credentials.operatorRole)
         guard let policy else { return AccessRules.text(own + [superuser]) + AccessPolicy.defaultRules() }
         // The empty line ends a last rule that has a backslash at its end.
-        return AccessRules.text(own + [policy.rules, "", "# Unless a rule above decides.", superuser])
+        return AccessRules.text(
+            own + [policy.rules, "", "# Peer login for this superuser, if no rule above matches.", superuser])
     }
 
     var ident: String {

@@ -13,7 +13,7 @@ struct ReleasedSettings {
     private var instance: PostgresInstance { member.instance }
 
     private static let heading =
-        "From `matriarch release`: the settings in use before the release. They override the lines above."
+        "From `matriarch release`: the settings in use under Matriarch. They override the lines above."
     /// These served failovers and the agent's own files. Without the agent, Postgres must restart itself.
     private static let dropped: Set = [
         "restart_after_crash", "wal_retrieve_retry_interval", "hba_file", "ident_file", "include_if_exists",

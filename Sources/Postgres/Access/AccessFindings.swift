@@ -89,9 +89,10 @@ extension PostgresInstance {
                     + "primary may lack the WAL that the slot's consumer needs. On this member, the slot "
                     + "keeps WAL until it is dropped",
                 remedy:
-                    "list all members as hosts in the consumer's connection string, at port \(port) with "
-                    + "target_session_attrs=primary. Let the consumer create its slot if it is "
-                    + "missing (pg_receivewal --create-slot --if-not-exists)")
+                    "so that the consumer finds a new primary, list all members as hosts in its connection "
+                    + "string, with Postgres's own port \(port) and target_session_attrs=primary. Let the "
+                    + "consumer create its slot there (pg_receivewal --create-slot --if-not-exists). "
+                    + "Drop a slot that a failover leaves behind once the consumer no longer needs its WAL")
         }
     }
 }

@@ -11,8 +11,13 @@ package struct AccessRules {
     static let nameHeading = "# A member's addresses are those of "
     private static let aliasHeading =
         "# The cluster's rules for clients of the proxy, by the alias of their address."
+    private static let aliasNote =
+        "# An alias is the address that Postgres sees for such a client. It stands for the client's network."
     private static let unaliasedHeading =
-        "# Members that have been away since the rules began to name addresses. Their proxies hide clients."
+        "# These members have been offline since the access rules began to depend on client addresses.\n"
+        + "# Their proxies may not tell Postgres where a client comes from, so their clients are refused."
+    private static let failureNote =
+        "# FAULT: the cluster's access rules are left out of this file. For help, run `matriarch doctor`."
     package static let rulesHeading = "# The cluster's rules. What no line allows is refused."
     private static let failureHeading = "# No client may log in: "
 
@@ -198,7 +203,7 @@ package struct AccessRules {
         let replication = Self.quoted(configuration.credentials.replicationRole)
         var lines = [
             Self.heading,
-            "# The agents' roles. Each of their logins is decided here.",
+            "# Rules for the roles that Matriarch's agents use. The cluster's rules don't apply to them.",
             "local  all,replication  \(admin)  peer map=\(Self.map)",
             "host  all,replication  \(admin)  all  reject",
             "local  all  \(replication)  scram-sha-256",
@@ -207,13 +212,14 @@ package struct AccessRules {
         ]
         lines += Self.memberLines(configuration, login)
         if configuration.isBorrowing { lines = Self.borrowedLines(configuration, login) }
-        if let failure { lines += [Self.failureHeading + failure + ".", revisionLine] }
+        if let failure { lines += [Self.failureNote, Self.failureHeading + failure + ".", revisionLine] }
         let unaliased = Self.sources(configuration.unaliasedAddresses)
         if !unaliased.isEmpty {
             lines += [Self.unaliasedHeading] + unaliased.map { "host  all,replication  all  \($0)  reject" }
         }
         if let classes {
-            lines += [Self.aliasHeading] + former + classes.loopback.hbaLines + classes.hbaLines
+            lines += [Self.aliasHeading, Self.aliasNote]
+            lines += former + classes.loopback.hbaLines + classes.hbaLines
         }
         return Self.text(lines + [Self.rulesHeading] + client.hbaLines)
     }
@@ -225,7 +231,7 @@ package struct AccessRules {
         let peers =
             [
                 heading,
-                "# The agent's own role: its system user over the unix socket, nobody over the network.",
+                "# The agent's own role logs in only over the Unix socket, by peer authentication.",
                 "local  all,replication  \(admin)  peer map=\(map)",
             ] + peerOperator(configuration).map { "local  all  \($0)  peer map=\(map)" }
         let own =
@@ -233,7 +239,7 @@ package struct AccessRules {
                 "local  all  all  scram-sha-256",
                 "local  replication  all  reject",
                 "host  all,replication  \(admin)  all  reject",
-                "# WAL goes to members only; a database connection of the same role serves pg_rewind.",
+                "# Only members may use the replication role, to stream WAL and to run pg_rewind.",
             ]
         let others = [
             "host  replication  all  all  reject", "# People and applications.",

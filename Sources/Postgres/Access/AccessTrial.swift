@@ -91,9 +91,9 @@ extension PostgresInstance {
             AccessError(
                 line: $0.line.number,
                 "this \($0.method) rule for a loopback address does not apply on members that have a "
-                    + "proxy but no Postgres (\(members.joined(separator: ", "))). To admit local clients "
-                    + "there, add a line with a password method. To admit them without a password, add a "
-                    + "line for the member's own address")
+                    + "proxy but no Postgres (\(members.joined(separator: ", "))), because their local "
+                    + "clients are on another machine than Postgres. To admit those clients, add a rule "
+                    + "with a password method, or a trust rule for that member's own address")
         }
     }
 

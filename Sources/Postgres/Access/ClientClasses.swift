@@ -49,8 +49,8 @@ package struct ClientClasses {
                 throw AccessError(
                     line: rule.line.number,
                     "the generated pg_hba.conf would have more than \(Self.mostLines) lines or "
-                        + "\(Self.mostBytes) bytes. A rule for a large network needs an extra line for "
-                        + "each smaller network inside it that the rules mention. Write `all` as the "
+                        + "\(Self.mostBytes) bytes. Matriarch repeats a rule for each network in your "
+                        + "rules that lies inside that rule's address range. Write `all` as the "
                         + "address in rules that apply to all clients, or name fewer networks"
                 )
             }

@@ -82,7 +82,7 @@ package struct ClientRules {
     /// would match nobody.
     package func check(on version: PostgresVersion) throws(AccessError) {
         guard version.major < 16 else { return }
-        let need = "needs PostgreSQL 16, but this server has version \(version.major): list the names instead"
+        let need = "needs PostgreSQL 16, but this server has version \(version.major). List the names instead"
         if let rule = rules.first(where: { ($0.databases + $0.users).contains { $0.pattern != nil } }) {
             throw AccessError(line: rule.line.number, "a regular expression \(need)")
         }
@@ -90,7 +90,7 @@ package struct ClientRules {
             let role = map.fields[2][0]
             guard role.pattern != nil || role.group != nil || role.isKeyword("all") else { continue }
             throw AccessError(
-                line: map.number, "using `all`, a group or a regular expression as the role \(need)"
+                line: map.number, "`all`, a group or a regular expression in the role field \(need)"
             )
             .inIdent
         }

@@ -44,8 +44,8 @@ package struct LoopbackClasses {
         guard size > Self.mostBytes else { return }
         Log.error(
             "local clients are refused on some members that have a proxy but no Postgres. The agent "
-                + "generates pg_hba.conf lines for each such member, and these lines exceed the size "
-                + "limit. Use fewer access rules"
+                + "repeats the access rules in this member's pg_hba.conf for those clients, and the "
+                + "repeated lines exceed the limit of \(Self.mostBytes >> 10) kB. Use fewer access rules"
         )
     }
 

@@ -96,7 +96,7 @@ extension Accounts {
             }
         case .createUser:
             guard let password = request.password else {
-                throw PostgresError.refused("creating \(name)", "the request has no password")
+                throw PostgresError.refused("creating \(name)", "no password was given for the new user")
             }
             try createUser(name, password: password, isSuperuser: request.isSuperuser)
         case .dropUser: outcome.roleID = try dropUser(name)

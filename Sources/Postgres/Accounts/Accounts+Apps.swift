@@ -97,8 +97,9 @@ extension Accounts {
         guard try findOwner(ofDatabase: name) == name else {
             throw PostgresError.refused(
                 doing,
-                "the app is not attached, so there is nothing to detach. The role \(name) "
-                    + "exists, but does not own a database named \(name)")
+                "the app is not attached, so there is nothing to detach. An attached app has a role that "
+                    + "owns a database of the same name. The role \(name) exists, but does not own a "
+                    + "database named \(name)")
         }
         if try findRole(detached, doing) != nil {
             throw PostgresError.refused(

@@ -42,8 +42,12 @@ struct AffectedRelations {
             ? ["reindex database concurrently \"\(database.replacing(scalar: "\"", with: "\"\""))\""]
             : plain.map { "reindex index concurrently \($0.name)" }
         let blocking = exclusions.prefix(Self.mostNames).map { "reindex index \($0.name)" }
-        let caution = blocking.isEmpty ? "" : "a reindex without 'concurrently' blocks its table; "
-        return "\(caution)on the primary, in the database \(database), run one statement at a time: "
+        let caution =
+            blocking.isEmpty
+            ? ""
+            : ". The index of an exclusion constraint can't be rebuilt concurrently, so its reindex "
+                + "blocks its table. The statements"
+        return "on the primary, in the database \(database), run one statement at a time\(caution): "
             + (concurrent + blocking).joined(separator: "; ")
     }
 }

@@ -172,7 +172,7 @@ struct CollationCatalog {
                 + "pg_snapshot_xmax(pg_current_snapshot())::xid", until: deadline
         ).first
         guard let oid = row?[0].flatMap({ UInt32($0) }), let xid = row?[1].flatMap({ UInt32($0) }) else {
-            throw .refused("asking for the next OID", "no answer")
+            throw .refused("asking for the next OID", "Postgres returned no valid OID and transaction ID")
         }
         return CollationRecord.Moment(oid: oid, xid: xid)
     }

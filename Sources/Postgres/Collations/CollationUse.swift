@@ -12,8 +12,8 @@ struct CollationUse: Equatable {
             switch self {
             case .order: "sorts text"
             case .letterCase: "converts the case of letters"
-            case .words: "splits text into words"
-            case .trigrams: "splits text into trigrams"
+            case .words: "splits text into words for full text search"
+            case .trigrams: "splits text into trigrams for pg_trgm"
             }
         }
     }

@@ -91,7 +91,7 @@ package struct SettingOverrides {
     }
 
     private func write(_ lines: [String]) throws -> Bool {
-        let head = "# Written by matriarchd; changes are lost."
+        let head = "# Written by matriarchd. Do not edit: your changes would be overwritten."
         let isChanged = try Files.replaceIfDifferent(path, ([head] + lines).map { $0 + "\n" }.joined())
         try SlotRecord.read(instance).write()
         return isChanged

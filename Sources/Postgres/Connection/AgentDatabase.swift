@@ -58,8 +58,8 @@ package struct AgentDatabase {
             do throws(PostgresError) {
                 _ = try borrowed.query("create database \(Self.spare) template template0", until: limit)
                 Log.notice(
-                    "the database \(Self.usual) accepts no connections, so the agent uses the "
-                        + "database \(Self.spare) instead")
+                    "the database named '\(Self.usual)' is missing or accepts no connections, so the "
+                        + "agent has created the database \(Self.spare) for its own sessions")
             } catch {
                 // Another thread was first.
                 guard ["42P04", "23505"].contains(error.state?.code) else { throw error }
@@ -90,7 +90,7 @@ extension Connection {
                 first = first ?? error
             }
         }
-        throw first ?? PostgresError.refused("connecting", "no database name was given")
+        throw first ?? PostgresError.refused("connecting", "the agent knows of no database to connect to")
     }
 }
 

@@ -27,7 +27,10 @@ struct RoleSetting {
     /// - Parameter value: nil removes the setting.
     func write(_ value: String?, by session: Connection, until deadline: Deadline) throws(PostgresError) {
         guard !session.isBorrowed else {
-            throw .refused("storing \(name)", "the agent can't log in with its own role")
+            throw .refused(
+                "storing \(name)",
+                "the agent can't connect to its usual database (\(AgentDatabase.usual) or "
+                    + "\(AgentDatabase.spare))")
         }
         let change = value == nil ? "reset \(name)" : "set \(name) = %L"
         let statement = try session.query(

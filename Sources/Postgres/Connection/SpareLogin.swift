@@ -74,13 +74,18 @@ struct SpareLogin {
                 session = try logIn(roles, parameters, until: deadline)
                 isHopeless = session == nil
                 refusedAt[instance.dataDirectory] = isHopeless ? BootClock.now() : nil
-            } catch { Log.info("the agent can't log in as another superuser", [("error", "\(error)")]) }
+            } catch {
+                Log.info(
+                    "Postgres refused the agent's own role. The agent tried to log in as another superuser "
+                        + "through a temporary pg_hba rule, but that failed too",
+                    [("error", "\(error)")])
+            }
         }
         if let session { return session }
         guard isHopeless else { throw refusal }
         let role = parameters["user"] ?? instance.adminRole
         let remedy =
-            "; no other superuser can log in either: run `alter role \"\(role)\" superuser login` on the "
+            ". No other superuser can log in either. Run `alter role \"\(role)\" superuser login` on the "
             + "primary, in a session that is still open or in single-user mode (see \"If no superuser can "
             + "log in\" in the manual)"
         throw PostgresError(refusal.kind, refusal.doing, refusal.message + remedy)

@@ -25,7 +25,12 @@ struct PageScan {
             }
             guard let bytes = Int(row[0]), let pages = UInt32(row[1]), let redo = LSN(row[2]),
                 let end = LSN(row[3])
-            else { throw .refused("asking Postgres for its page size", "unexpected answer: \(row)") }
+            else {
+                throw .refused(
+                    "preparing to verify page checksums",
+                    "Postgres returned an empty or invalid value (block size '\(row[0])', blocks per "
+                        + "segment '\(row[1])', redo LSN '\(row[2])', current LSN '\(row[3])')")
+            }
             // A page bears the end of its last record.
             let first = LSN(redo.bytes + 1)
             (pageBytes, pagesInFile, recent) = (bytes, pages, first...max(first, end))

@@ -139,7 +139,9 @@ package struct ControlData: Hashable, Sendable {
         // 24 bytes of header; a checkpoint's record is far below one page.
         guard bytes.count == 4, (24...8192).contains(length) else {
             throw PostgresError.refused(
-                "reading the shutdown checkpoint", "\(path) holds no record at \(position)")
+                "reading the shutdown checkpoint",
+                "\(path) holds no record at \(position), where pg_control expects the checkpoint. So the "
+                    + "agent can't tell where this member's WAL ends. Possible cause: the file is damaged")
         }
         return length
     }

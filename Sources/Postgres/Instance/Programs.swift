@@ -80,7 +80,9 @@ extension PostgresInstance {
     /// Gives a data directory that is absent or marked as torn another major version, and takes its programs.
     func changeVersion(to major: Int, programs directory: String) throws {
         guard let programsFile else {
-            throw PostgresError.refused("changing to PostgreSQL \(major)", "there is no state directory")
+            throw PostgresError.refused(
+                "changing to PostgreSQL \(major)",
+                "internal error (please report it): there is no state directory to record the version in")
         }
         if !DataDirectory.isAbsent(self) {
             let mode = try Files.mode(of: dataDirectory) & 0o640

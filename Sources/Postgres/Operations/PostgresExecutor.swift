@@ -153,7 +153,7 @@ public final class PostgresExecutor {
         } catch {
             // The next follow tries again.
             Log.info(
-                "the removal of the old data directory could not be started; the agent will retry",
+                "the agent will retry the removal of the old data directory, which could not be started",
                 [("reason", error.description)])
         }
     }

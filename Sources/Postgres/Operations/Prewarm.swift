@@ -25,8 +25,8 @@ final class Prewarm: Sendable {
         let list: [[String?]]
         do { list = try Self.list(by: try context.openSession(), until: deadline) } catch {
             Log.notice(
-                "\(target.member) is not prewarmed and may have a cold cache, because the pages in this "
-                    + "member's shared buffers can't be listed: \(error)")
+                "\(target.member) is not prewarmed and may have a cold cache, because the pages in the "
+                    + "shared buffers of the local Postgres can't be listed: \(error)")
             list = []
         }
         batches = Mutex(list.reversed())

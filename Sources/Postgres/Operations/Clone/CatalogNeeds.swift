@@ -29,8 +29,9 @@ struct CatalogNeeds {
             let here = locale.map { Locales.icuVersion(of: $0, in: instance) } ?? Locales.libcVersion
             guard let theirs = group[0].version, let here, here != theirs else { continue }
             let text =
-                "collation version \(theirs) of \(locale == nil ? "glibc" : "ICU") (database "
-                + "\(Self.some(group.map(\.name)))); this machine has \(here). Indexes on text may miss "
+                "the source server's collation version \(theirs) of \(locale == nil ? "glibc" : "ICU") "
+                + "(database \(Self.some(group.map(\.name)))). This machine has version \(here). "
+                + "Indexes on text may miss "
                 + "rows on this member: reindex if this member becomes primary"
             lacks.append(Lack(text: text, isVital: false))
         }
