@@ -48,7 +48,8 @@ struct DoctorCommand: Subcommand {
         let remedy =
             code == .notPermitted
             ? "run this command as root or as the agent's user"
-            : "systemctl start matriarchd; journalctl -u matriarchd"
+            : "see journalctl -u matriarchd. If the agent is not running: systemctl start "
+                + "matriarchd"
         return Finding(.alarm, "agent", reason, remedy: remedy)
     }
 

@@ -170,7 +170,7 @@ struct FailoverCommand: Subcommand {
         }
         let late =
             "the change of primary was not finished within \(timeout.wholeSeconds) s, but the "
-            + "cluster keeps trying: "
+            + "cluster keeps trying. Current state: "
         return outcome ?? (fail(poller.codeWhenLate, late + (lastReason ?? "see `matriarch status`")), nil)
     }
 

@@ -34,8 +34,8 @@ struct ReleaseCommand: Subcommand {
             if code == .unreachable { return releaseNode() }
             if code == .tryAgain, !lastTry.isPast { return nil }
             let hint =
-                "; if `matriarch release` has already ended Matriarch's control of the other "
-                + "members, stop matriarchd on this node and run this command again"
+                ". If you have already released the other members, stop matriarchd on this "
+                + "node and run this command again"
             let isAlone = code == .tryAgain && conversation.status()?.writable != true
             return fail(code, (failure ?? code.meaning) + (isAlone ? hint : ""))
         } ?? late()

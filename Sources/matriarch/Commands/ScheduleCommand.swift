@@ -54,15 +54,16 @@ struct ScheduleCommand: Subcommand {
     /// Cancels the switchover that is under way, and otherwise the one that is scheduled.
     func abortSwitchover() -> ExitCode {
         var waiting: ScheduledCommand?
-        let code = ChangeCommand(conversation: conversation).run(closing: "No switchover is under way") {
+        let code = ChangeCommand(conversation: conversation).run(closing: "No switchover is under way now") {
             report in
             waiting = report.scheduled?.first { $0.kind == .switchover }
             return report.switchoverTo == nil
         }
         if code == .done, let waiting {
             Transcript.complain(
-                "warning: a \(waiting.text) is still scheduled for \(waiting.date). To cancel that one "
-                    + "too, run `matriarch switchover --abort` again\n"
+                "warning: a \(waiting.text) is still scheduled for \(waiting.date). Each "
+                    + "--abort cancels only one switchover. To cancel the scheduled one, run "
+                    + "`matriarch switchover --abort` again\n"
             )
         }
         return code

@@ -21,7 +21,6 @@ struct ChecksView {
     }
 
     private static let legend =
-        "`matriarch status` counts a check in its CHECKS column only if the GROUP above is pg, vm or "
-        + "role. Other failed checks, which show that a member is not ready to be the primary, appear "
-        + "below the status table."
+        "The CHECKS column of `matriarch status` counts only the groups pg, vm and role. A "
+        + "failed check of another group means that the member is not ready to be the primary."
 }

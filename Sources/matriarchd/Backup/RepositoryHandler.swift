@@ -51,14 +51,14 @@ final class RepositoryHandler {
         let (present, second) = (document.backup, document.backups(.second)?.policy)
         if call.arguments[.off] != nil { return turnOff(Change(call: call, present: present, wanted: nil)) }
         guard let payload = call.arguments[.repository] else {
-            let hint = "Backups are off. Set them up with: matriarch backup configure --repository PLACE"
+            let hint = "Backups are off at present. To turn them on, run this command with --repository PLACE"
             return call.reply(RepositoryAnswer(present, second: second, lines: present == nil ? [hint] : []))
         }
         guard let asked = JSON.read(RepositoryRequest.self, from: payload.utf8) else {
             return call.fail(
                 .usage,
-                "the agent does not understand the request; do matriarch and matriarchd have the "
-                    + "same version?")
+                "the agent does not understand the request. Check that matriarch and "
+                    + "matriarchd have the same version")
         }
         let wanted: BackupPolicy
         do { wanted = try asked.applied(to: present, cluster: document.clusterName) } catch {
@@ -75,12 +75,15 @@ final class RepositoryHandler {
         let present = document.backups(.second)?.policy
         guard let asked = JSON.read(RepositoryChange.self, from: payload.utf8) else {
             guard payload == "off" else {
-                return call.fail(.usage, "the agent does not understand the request")
+                return call.fail(
+                    .usage,
+                    "the agent does not understand the request. Check that matriarch and matriarchd have "
+                        + "the same version")
             }
             let change = Change(
                 call: call, present: present, wanted: nil, rank: .second, other: document.backup)
             guard let location = present?.repository.location else {
-                return change.end("There is no second repository")
+                return change.end("There is no second repository, so nothing was changed")
             }
             if change.has(.dryRun) {
                 return change.end("Backups and WAL would no longer be sent to \(location)")

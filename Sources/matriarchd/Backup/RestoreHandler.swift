@@ -85,7 +85,9 @@ final class RestoreHandler: PeerService {
         }
         if limit.isReached {
             return done(
-                Answer(refusal: "\(me) is already preparing \(Self.mostAtOnce) restores; try again later"))
+                Answer(
+                    refusal: "the primary \(me) can't archive its newest WAL now, because it is already "
+                        + "preparing \(Self.mostAtOnce) other restores"))
         }
         BackgroundJob("restore", on: loop).run(limit: limit, { try RestoreMark(on: instance) }) { [self] in
             switch $0 {

@@ -94,7 +94,9 @@ final class AccessHandler: PeerService {
     private func set(_ call: ControlCall) {
         guard let proposal: AccessProposal = JSON.read(from: (call.arguments[.file] ?? "").utf8) else {
             return call.fail(
-                .usage, "the agent can't read the rules; do matriarch and matriarchd have the same version?")
+                .usage,
+                "the agent does not understand the request, so the rules were not changed. "
+                    + "Check that matriarch and matriarchd have the same version")
         }
         let wanted: AccessPolicy
         do { wanted = try proposal.policy(after: policy) } catch { return call.fail(.refused, "\(error)") }

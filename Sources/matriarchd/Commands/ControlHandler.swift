@@ -99,7 +99,7 @@ final class ControlHandler: ControlServerDelegate {
         case .release: release(call)
         case .url, .connect, .adopt, .secretCreate, .userList, .userCreate, .userDrop, .databaseList,
             .databaseCreate, .databaseDrop, .attach, .detach, .importPatroni, .importRepmgr:
-            call.fail(.usage, "\(entry.name) is not a command that the agent handles")
+            call.fail(.usage, "the agent does not handle the command '\(entry.name)': run it with matriarch")
         }
     }
 
@@ -274,7 +274,9 @@ final class ControlHandler: ControlServerDelegate {
 
     private func send(_ event: LoggedEvent, to id: ControlRequestID) {
         do { try server?.send(id, data: JSON.bytes(of: event)) } catch {
-            Log.warning("an event could not be sent to a `matriarch events` client", [("error", "\(error)")])
+            Log.warning(
+                "an event could not be sent to a `matriarch events` client, and is missing "
+                    + "from its output", [("error", "\(error)")])
         }
     }
 

@@ -117,7 +117,9 @@ final class Doctor {
                 error is SecretError
                 ? "copy the secret file from another member, and give it owner postgres and mode 600"
                 : "replace the certificate files: the agent reads them once a minute"
-            return [Finding(.alarm, "secret", "the agent would not start again: \(error)", remedy: remedy)]
+            return [
+                Finding(.alarm, "secret", "the agent would fail at its next start: \(error)", remedy: remedy)
+            ]
         }
     }
 

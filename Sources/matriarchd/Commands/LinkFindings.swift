@@ -77,7 +77,7 @@ struct LinkFindings {
             findings.append(
                 Finding(
                     .warning, "ports",
-                    "no connection between the agents \(way)" + (failure.map { ": \($0)" } ?? ""),
+                    "no agent connection \(way)" + (failure.map { ": \($0)" } ?? ""),
                     remedy: remedy(failure, at: target.endpoint)))
         }
         if findings.isEmpty, absent.isEmpty, !others.isEmpty {

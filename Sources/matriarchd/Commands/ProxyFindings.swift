@@ -28,11 +28,10 @@ enum ProxyFindings {
             return [
                 Finding(
                     .alarm, "access",
-                    "clients can't reach this member through other nodes whenever it is the primary "
-                        + "or serves reads. The access rules need each client's address. Only this "
-                        + "member's own proxy can pass that address to its Postgres, and that proxy is "
-                        + "turned off",
-                    remedy: "set proxy_port on that node, and restart the agent")
+                    "this member's proxy is turned off, so clients can't reach its Postgres "
+                        + "through other nodes. The access rules need each client's address, and "
+                        + "only the member's own proxy can pass that address to Postgres",
+                    remedy: "set proxy_port on \(configuration.nodeName), and restart its agent")
             ]
         }
         guard configuration.proxyPoolerPort != 0 else { return [] }

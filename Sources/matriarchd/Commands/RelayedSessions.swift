@@ -49,7 +49,10 @@ final class RelayedSessions {
     private func open() -> AccountProgress {
         let (me, configuration) = (node.me, node.configuration)
         guard node.openPrimary == me else {
-            return AccountProgress(.notNow, "\(me) is not a primary that accepts writes")
+            return AccountProgress(
+                .notNow,
+                "\(me) was expected to be the primary, but does not accept writes at the "
+                    + "moment. See `matriarch status`")
         }
         guard connections.count < Self.mostAtOnce else {
             return AccountProgress(

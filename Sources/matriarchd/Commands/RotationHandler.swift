@@ -33,9 +33,9 @@ final class RotationHandler {
         else {
             return call.fail(
                 .usage,
-                "nothing was rotated, because the agent received a malformed request (the key and the "
-                    + "secret must each have 64 hexadecimal digits). Use `matriarch secret rotate`, which "
-                    + "generates both")
+                "the cluster secret was not rotated, because the agent received a malformed "
+                    + "request. Use `matriarch secret rotate`, which generates valid values (64 "
+                    + "hexadecimal digits each)")
         }
         if document.security?.keys.former.contains(key) == true {
             return call.fail(.refused, "a later `matriarch secret rotate` has replaced this rotation")

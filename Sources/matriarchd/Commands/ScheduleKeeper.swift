@@ -66,7 +66,10 @@ final class ScheduleKeeper {
                 let primary = status.primary
             else { return }
             if primary == target.name { return end(command, .notice, "is done: \(primary) is the primary") }
-            end(command, .warning, "failed: \(primary) is the primary, not \(target.name)")
+            end(
+                command, .warning,
+                "failed: after the attempt, \(primary) is the primary, not \(target.name). See "
+                    + "`matriarch events`")
         }
     }
 

@@ -35,7 +35,7 @@ struct ScheduleRequest {
 
     private func add(_ kind: ScheduledCommand.Kind, member: MemberID?, region: String?) {
         guard let at = arguments[.at].flatMap({ Int64($0) }), (0...Self.latest).contains(at) else {
-            return call.fail(.usage, "--at: the agent expects a time in seconds since 1970")
+            return call.fail(.usage, "--at: the time is not a valid time between the years 1970 and 9999")
         }
         let command = ScheduledCommand(kind, at: at, member: member, region: region)
         let isPaused = node.status().paused
@@ -71,8 +71,9 @@ struct ScheduleRequest {
         {
             return call.fail(
                 .refused,
-                "a \(other.text) is scheduled: `matriarch restart --abort` cancels all scheduled "
-                    + "restarts; add NODE to cancel only the restart of that member")
+                "nothing was cancelled, because a \(other.text) is scheduled, which is not a "
+                    + "rolling restart. Without --rolling, `matriarch restart --abort` cancels all "
+                    + "scheduled restarts; add NODE to cancel only the restart of that member")
         }
         call.submit(.schedule(change: .abort(kind: .restart, member: arguments[.node].map { MemberID($0) })))
     }

@@ -98,7 +98,8 @@ final class SessionsHandler: PeerService {
     private func ownBackends(after pid: Int32, _ done: @escaping (SessionPage) -> Void) {
         let name = node.me.name
         guard node.servedEpoch != nil else {
-            return done(SessionPage(node: name, failure: "it does not accept writes"))
+            let failure = "\(name) is not in service as the primary at the moment. See `matriarch status`"
+            return done(SessionPage(node: name, failure: failure))
         }
         finder.list(after: pid, limit: Self.backendsPerPage) { found in
             guard let found else { return done(SessionPage(node: name, failure: "Postgres does not answer")) }

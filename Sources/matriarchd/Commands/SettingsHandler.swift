@@ -213,7 +213,9 @@ final class SettingsHandler: PeerService {
         guard change.mode ?? mode != .off, let level = weakCommitLevel(in: change.set + kept) else {
             return nil
         }
-        return "synchronous_commit = \(level) has no effect once the cluster replicates synchronously"
+        return "synchronous_commit = \(level) has no effect while the cluster replicates "
+            + "synchronously. Matriarch then keeps synchronous_commit = on, so that a failover "
+            + "loses no commit"
     }
 
     /// The reason not to submit the change to the leader; nil when there is none.
@@ -251,8 +253,9 @@ final class SettingsHandler: PeerService {
             guard let name = change.set.map(\.name).first(where: { line == .set($0) }) else { return line }
             let without = trials.filter { $0.trial.overruled.contains(name) }.map(\.member) + silent
             if without.isEmpty { return line }
+            let state = silent.isEmpty ? "not in force" : "not known to be in force"
             return .plain(
-                "\(name): set for the cluster, but not in force on \(without.joined(separator: ", "))")
+                "\(name): set for the cluster, but \(state) on \(without.joined(separator: ", "))")
         }
     }
 
@@ -274,8 +277,9 @@ final class SettingsHandler: PeerService {
         }
         if !silent.isEmpty {
             warnings.append(
-                "the new settings were not tested on \(silent.joined(separator: ", ")): the agent did not "
-                    + "answer in time, or its answer can't be read"
+                "the new settings were not tested on \(silent.joined(separator: ", ")), because the "
+                    + "agent there did not answer in time, or its answer can't be read. A member that is "
+                    + "away gets saved changes automatically when it is back"
             )
         }
         return (waiting.isEmpty ? [] : [.plain(restart)]) + warnings.map(AnswerLine.warning)

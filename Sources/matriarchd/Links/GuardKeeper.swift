@@ -120,9 +120,11 @@ final class GuardKeeper {
         guard case .success(.done(let state)) = result, state.postmaster == nil else {
             if opened.guardProcess.map(sidecar.hasOtherSettings) == true {
                 Log.warning(
-                    "the guard still uses its old settings, such as those of the watchdog. To apply "
-                        + "the new ones, run `systemctl restart matriarchd`, which also restarts Postgres "
-                        + "on this node. If this node is the primary, switch over first"
+                    "matriarch-guard, the parent process of Postgres, still uses its old "
+                        + "settings (for the watchdog device, a directory or the Postgres program). "
+                        + "To apply the new ones, run `systemctl restart matriarchd`, which also "
+                        + "restarts Postgres on this node. If this node is the primary, switch over "
+                        + "first"
                 )
             }
             return takeWelcome(result)
@@ -153,8 +155,8 @@ final class GuardKeeper {
         guard isOld || sidecar.hasOtherSettings(process) else { return false }
         isRenewed = true
         Log.notice(
-            "restarting the guard, because its \(isOld ? "program" : "settings") changed. This guard "
-                + "is not running Postgres"
+            "restarting the guard (matriarch-guard), because its \(isOld ? "program" : "settings") changed. "
+                + "The restart does not affect Postgres, which is not running under the guard at the moment"
         )
         opened.close()
         link = nil
@@ -253,7 +255,9 @@ final class GuardKeeper {
     private func lost(_ failure: GuardFailure) {
         guard !isLeaving else { return }
         Log.error(
-            "\(failure): the agent is terminating Postgres itself, because the guard process can't do so")
+            "\(failure). The guard (matriarch-guard) prevents two primaries by stopping "
+                + "Postgres in time. Postgres must not run without it, so the agent is terminating "
+                + "Postgres itself")
         let mute = failure == .silent ? guardEntry : nil
         link = nil
         known = nil

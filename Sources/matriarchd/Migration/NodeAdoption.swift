@@ -79,8 +79,8 @@ struct NodeAdoption {
         if !adoption.isStandby {
             do { try configuration.checkBootstrapsAlone() } catch {
                 found.append(
-                    "\(error). To add a former primary as a standby, first create standby.signal in "
-                        + "its data directory")
+                    "\(error). If you want this former primary to join a cluster as a standby "
+                        + "instead, first create standby.signal in its data directory")
             }
         } else if configuration.bootstrapExpect == 1 {
             found.append(
@@ -109,7 +109,8 @@ struct NodeAdoption {
         ]
         return ports.filter { $0.1 != 0 && $0.1 != occupied }.compactMap { setting, port in
             configuration.obstacle(to: setting, port).map {
-                "matriarchd will not start while \($0.text): \($0.remedy)"
+                "matriarchd will not start until it can listen on \(setting) \(port) "
+                    + "(\($0.cause)). To fix this, \($0.remedy)"
             }
         }
     }
@@ -209,9 +210,10 @@ struct NodeAdoption {
     private var passwordNotes: [String] {
         let given = [configuration.operatorPasswordFile, configuration.replicationPasswordFile]
             .compactMap { $0 }.filter(Files.exists)
-        return given.map {
-            "the new cluster takes a password from \($0): change that password if the original "
-                + "cluster uses it too"
+        return given.map { (file: String) -> String in
+            let role = file == configuration.operatorPasswordFile ? "operator" : "replication"
+            return "the new cluster takes the \(role) role's password from \(file). If the original "
+                + "cluster uses the same password, put a new one in that file before you start matriarchd"
         }
             + ["the operator's password will be in \(configuration.operatorPasswordPath)"]
     }

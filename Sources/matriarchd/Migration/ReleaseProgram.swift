@@ -44,10 +44,10 @@ struct ReleaseProgram {
         if configuration.isReleased {
             guard isCheck else { return output(try release.finish()) }
             let isDone = try ReleaseMark.read(configuration)?.document == nil
-            return output([
-                "\(configuration.nodeName) is released"
-                    + (isDone ? "" : ", but its conversion to plain Postgres is not finished yet")
-            ])
+            let rest =
+                " already, but its conversion to plain Postgres is not finished yet. To finish it, run "
+                + "`matriarch release` on this node without --dry-run"
+            return output(["\(configuration.nodeName) is released" + (isDone ? "" : rest)])
         }
         let state = try loadState()
         guard let document = state.hard.committed?.document else {
@@ -75,7 +75,8 @@ struct ReleaseProgram {
         }
         if let parent = configuration.postgresInstance.postmasterParent, parent != release.guardProcess?.pid {
             throw StartError(
-                "Postgres was started outside Matriarch in \(configuration.dataDirectory): stop it first"
+                "a Postgres server that Matriarch did not start is running in "
+                    + "\(configuration.dataDirectory). Stop that server, then run this command again"
             )
         }
         let warnings = document.isReleased ? [] : try ReleaseByHand(member, state).check()

@@ -97,7 +97,8 @@ struct LocalDifferences {
             "primary_region":
                 ". Change this node's setting to the cluster's value, or move the primary to \(wanted) "
                 + "with `matriarch region move \(wanted)`",
-            "region": " for as long as this node is primary: switch over first (`matriarch switchover`)",
+            "region": " as this node's region for as long as this node is primary. To change the region, "
+                + "switch over first (`matriarch switchover`)",
         ]
         return advice[key] ?? ""
     }
@@ -115,8 +116,10 @@ struct LocalDifferences {
                 isReplicationRotated || local.replicationPassword == cluster.replicationPassword
             ),
         ]
-        return pairs.filter { $0.1 && !$0.2 }.map { key, _, _ in
-            "\(key): the password given here is ignored, because the cluster uses a different password"
+        return pairs.filter { $0.1 && !$0.2 }.map { key, _, _ -> String in
+            let role = key == "operator_password_file" ? "operator" : "replication"
+            return "\(key): the password configured on this node is ignored, because the cluster uses a "
+                + "different password for the \(role) role. Give this node the cluster's password"
         }
     }
 

@@ -53,8 +53,12 @@ final class ClockWatch {
     var trouble: String? {
         switch verdict {
         case .agreed, .unknown: nil
-        case .disputed: "the clock of \(node.me) disagrees with the other members' clocks"
-        case .stepped: "the clock of \(node.me) has just been changed"
+        case .disputed:
+            "the clock of \(node.me) disagrees with the other members' clocks by more than "
+                + "\(ClockAgreement.tolerance) s. Check NTP on all members"
+        case .stepped:
+            "the clock of \(node.me) has just been changed. If the new time is right, do nothing: it is "
+                + "trusted after \(ClockAgreement.settlingTime.components.seconds / 60) min"
         }
     }
 
@@ -86,7 +90,7 @@ final class ClockWatch {
                     + "does not agree with a majority of the members. A primary with such a clock \(held)"
             case .stepped(let step):
                 "was set \(step > 0 ? "forward" : "back") by \(abs(step)) s: for "
-                    + "\(ClockAgreement.settlingTime.wholeSeconds / 60) minutes this member \(held)"
+                    + "\(ClockAgreement.settlingTime.components.seconds / 60) minutes this member \(held)"
             }
         isAlarmed = alarm != nil
         let remedy = "correct the clocks, and run chrony on each member"

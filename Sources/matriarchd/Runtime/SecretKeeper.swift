@@ -112,8 +112,8 @@ final class SecretKeeper {
             if let reason {
                 onWarning?(
                     "the running agent has the new secret, but the rotation could not update "
-                        + "\(files.configured) (\(reason)). When you add a member, give it a copy of "
-                        + "\(files.copy) instead"
+                        + "\(files.configured): \(reason). The new secret is in \(files.copy). Give "
+                        + "that file to any member that you add"
                 )
             }
             useRing()

@@ -102,7 +102,7 @@ final class SettingsCheck {
         return changed + (found.hadAddress && !found.hasAddress ? [lost] : [])
             + found.problems.prefix(1).map {
                 ReadinessFault(
-                    .settings, "its agent would not start again: \($0)",
+                    .settings, "its agent would fail at its next start: \($0)",
                     remedy: "run `matriarchd --check-config` on \(name) to list all errors, then fix them")
             }
     }

@@ -87,9 +87,13 @@ struct ChangeCheck {
             return "the member's data is not in that directory: " + move
         case "cluster_secret_file", "tls_ca_file":
             guard document.members.count > 1, !keepsProof else { return nil }
-            return "the other members would refuse this member. To change the cluster secret, use "
-                + "`matriarch secret rotate` instead. If you are switching to tls_ca_file, remove the "
-                + "secret only after every member has a certificate from that CA"
+            let refusal =
+                "the other members would refuse this member, because it would no longer authenticate as it "
+                + "does now. To change the cluster secret, use `matriarch secret rotate` instead"
+            let toCertificates =
+                ". If you are switching to tls_ca_file, remove the secret only after every member has a "
+                + "certificate from that CA"
+            return next.tlsCAFile == nil ? refusal : refusal + toCertificates
         default: return nil
         }
     }

@@ -16,8 +16,9 @@ extension Configuration {
         if source != nil, isLeft {
             // Otherwise a node that generated its secret at bootstrap would lock the other members out.
             Log.notice(
-                "the cluster secret is still accepted in addition to certificates, until this file is "
-                    + "removed: \(clusterSecretPath)")
+                "the cluster secret is still accepted from other agents, in addition to "
+                    + "certificates. To end that, remove \(clusterSecretPath), but only after every "
+                    + "member has a certificate")
         }
         let found = source == nil || clusterSecretFile != nil || isLeft ? try loadSecret() : nil
         let secret = try found.map { try SecretFiles(self).secret(inPlaceOf: $0, rotated) }

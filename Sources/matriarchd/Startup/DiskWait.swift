@@ -56,7 +56,10 @@ final class DiskWait: ControlServerDelegate {
             let path = ControlServer.socketPath(configuration.runtimeDirectory)
             control = try ControlServer(path: path, loop: loop, delegate: self)
         } catch {
-            Log.warning("`matriarch status` is not available while the node waits for a disk: \(error)")
+            Log.warning(
+                "`matriarch status` is not available while the node waits for a disk, because "
+                    + "the agent can't create its control socket (\(error)). Reason for the wait: "
+                    + "\(missing.reason)")
         }
         manager.tell("READY=1")
         look()
@@ -81,13 +84,17 @@ final class DiskWait: ControlServerDelegate {
             try worker.submit({ [disks] in disks.missing() }) { [unowned self] found in
                 isLooking = false
                 guard let found else {
-                    Log.notice("no disk is missing any more")
+                    Log.notice("all disks that this node needs are mounted now, so the agent starts")
                     return end(.beginAgain)
                 }
                 if found != missing { (missing, toldAt) = (found, nil) }
             }
             isLooking = true
-        } catch { Log.warning("the disks can't be checked: \(error)") }
+        } catch {
+            Log.warning(
+                "the agent could not check whether the missing disk is back, and will try again: "
+                    + "\(error)")
+        }
     }
 
     private var status: StatusReport {

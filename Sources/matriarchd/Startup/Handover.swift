@@ -41,7 +41,11 @@ struct Handover {
             let text = try Files.readText(path(runtime), limit: 4096)
             lines = text.split(separator: "\n").map { $0.split(separator: " ") }
             try Files.removeDurably(path(runtime))
-        } catch { Log.warning("the state that the previous agent handed over can't be read: \(error)") }
+        } catch {
+            Log.warning(
+                "the file in which this node's previous matriarchd process passed on its HTTP "
+                    + "sockets and the last known replication lag can't be read or removed: \(error)")
+        }
         func numbers(_ name: Substring) -> [UInt64] {
             lines.compactMap { $0.count == 2 && $0[0] == name ? UInt64($0[1]) : nil }
         }

@@ -120,7 +120,11 @@ enum Program {
         configured(by: sources(asked)) { configuration, _ in
             do {
                 if let sidecar = try choose(configuration) { throw try sidecar.takeOver() }
-                Systemd.notify("READY=1\nSTATUS=switched off by the settings")
+                let status =
+                    configuration.isReleased
+                    ? "switched off, because this node is released from Matriarch"
+                    : "switched off by the settings proxy_port and proxy_readonly_port"
+                Systemd.notify("READY=1\nSTATUS=\(status)")
                 return notWantedExit
             } catch {
                 StandardOutput.complain("matriarchd: \(error)\n")

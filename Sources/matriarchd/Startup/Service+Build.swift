@@ -171,9 +171,10 @@ extension Service {
             let isNamed = settings.initial.mode == .quorum || settings.initial.mode == .quorumStrict
             if isNamed, !isMember, settings.bootstrapExpect != nil { throw error }
             Log.warning(
-                "this node can't be the primary with synchronous_mode = quorum or "
-                    + "quorum_strict: \(error)")
-            settings.unfitForQuorum = "\(error): install what is missing and restart matriarchd"
+                "this node can't be the primary in the modes quorum and quorum_strict until "
+                    + "you update or repair its PostgreSQL installation. Reason: \(error)")
+            settings.unfitForQuorum =
+                "\(error). Update or repair PostgreSQL on that node, and restart matriarchd"
         }
     }
 

@@ -27,8 +27,9 @@ extension Configuration {
     func checkBootstrapsAlone() throws(StartError) {
         guard bootstrapExpect == 1 else {
             throw StartError(
-                "a cluster with existing data is bootstrapped by one node, and the others join it: "
-                    + "set bootstrap_expect = 1 on this node, and leave it unset on the others")
+                "bootstrap_expect is not 1, so this node can't create a cluster from existing "
+                    + "data. Set bootstrap_expect = 1 on this node, and leave it unset on the "
+                    + "others, which then join")
         }
         guard nodeKind == .data else {
             throw StartError("node_kind is \(nodeKind): this kind of node holds no data")
@@ -113,7 +114,8 @@ extension Configuration {
                 state = try JSONDecoder().decode(DurableState.self, from: Data(bytes))
             }
         } catch {
-            let why = DecodingFailure.explanation(of: error)
+            let guess = error is DecodingError ? ". Possible cause: another version wrote that state" : ""
+            let why = DecodingFailure.explanation(of: error) + guess
             throw error as? StartError
                 ?? StartError("\(name) can't be read by matriarchd \(Release.version): \(why)")
         }

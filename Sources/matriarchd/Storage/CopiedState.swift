@@ -21,9 +21,9 @@ struct CopiedState {
         let lock: FileLock
         do { lock = try Files.lock("\(path)/lock") } catch let held as FileLock.Held {
             throw StartError(
-                "matriarchd is running, and still uses state_directory = '\(path)' (\(held)). A copy "
-                    + "of a member's data can't share directories with a running member. Give the copy its "
-                    + "own data_directory and state_directory"
+                "a running agent uses state_directory = '\(path)' (\(held)). A copy of a "
+                    + "member's data can't share directories with a running member. Give the copy "
+                    + "its own data_directory and state_directory"
             )
         }
         var file = TwoSlotFile(directory: path)

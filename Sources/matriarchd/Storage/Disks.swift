@@ -65,8 +65,8 @@ final class Disks: Sendable {
             return Missing(
                 reason: "the agent can't tell whether this node's disks are mounted: \(error)",
                 remedy:
-                    "make that file readable. If it is Matriarch's own list of this node's disks and is "
-                    + "damaged, remove it"
+                    "make that file readable. If the error says that a .disks file is damaged, "
+                    + "remove that .disks file"
             )
         }
     }
@@ -155,8 +155,9 @@ final class Disks: Sendable {
             try write(entries.filter { $0.mount != nil }, table)
         } catch {
             Log.warning(
-                "this node's disks can't be recorded, so a missing disk is detected only if /etc/fstab "
-                    + "lists it: \(error)")
+                "the agent can't save its list of the disks that hold this node's directories "
+                    + "(\(error)). If such a disk is not mounted later, the agent may notice that "
+                    + "only if /etc/fstab lists the disk")
         }
         known.withLock { [places] in $0 = places }
     }
@@ -171,9 +172,10 @@ final class Disks: Sendable {
             guard let file else {
                 let directories = files.map(Files.directory(of:)).joined(separator: ", ")
                 return Log.info(
-                    "a missing mount may go unnoticed, because the list of this node's disks was not "
-                        + "saved. To fix this, one of \(directories) must be writable and must not be on a "
-                        + "disk that the list includes"
+                    "a missing mount may go unnoticed, because the agent has no place to save "
+                        + "its list of this node's disks. Make one of \(directories) writable. That "
+                        + "directory must not be on a disk that is mounted for this node's data, WAL "
+                        + "or state"
                 )
             }
             try Files.replaceDurably(file, try JSON.bytes(of: entries), mode: 0o644)

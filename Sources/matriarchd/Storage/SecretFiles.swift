@@ -47,8 +47,9 @@ struct SecretFiles: Sendable {
             let found = try ClusterSecret.load(configured)
             if found == secret { return nil }
             guard found == first || retired.contains(found.keyIdentity) else {
-                return "the file was changed to another secret, which the agent will use at its next "
-                    + "start; unless you intended that, put the cluster's secret back before then"
+                return "the file was changed to another secret, which the agent will use at its "
+                    + "next start. Unless you intended that, copy \(copy) over the file before "
+                    + "then"
             }
             try overwrite(with: secret)
             return nil

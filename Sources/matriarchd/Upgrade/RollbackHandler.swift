@@ -26,7 +26,9 @@ final class RollbackHandler: PeerService {
                 }
                 if let why = trial.obstacle {
                     return call.fail(
-                        .tryAgain, "\(reserve) could not test whether its Postgres would start: \(why)")
+                        .tryAgain,
+                        "nothing was rolled back, because \(reserve) could not test "
+                            + "whether its Postgres would start: \(why)")
                 }
                 if call.arguments[.dryRun] != nil { return call.conclude(plan) }
                 request(dryRun: false, for: call, call.conclude)
@@ -54,7 +56,9 @@ final class RollbackHandler: PeerService {
 
     /// On the reserve.
     private func test(_ done: @escaping (SettingsTrial) -> Void) {
-        guard let document = node.document else { return done(Self.untried("it is in no cluster")) }
+        guard let document = node.document else {
+            return done(Self.untried("its agent has not joined the cluster yet. See `matriarch status`"))
+        }
         let (instance, time) = (node.configuration.postgresInstance, Self.trialTimeout)
         let (settings, access) = (document.postgresSettings, document.wantedAccess)
         BackgroundJob("rollback", on: loop).run({
