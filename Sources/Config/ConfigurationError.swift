@@ -15,7 +15,7 @@ public struct ConfigurationError: Error, Hashable, CustomStringConvertible {
     }
 
     public var description: String {
-        var text = "\(origin): "
+        var text = origin == .standard ? "" : "\(origin): "
         if let key {
             text += key
             if let value { text += " = '\(value)'" }

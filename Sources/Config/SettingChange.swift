@@ -31,7 +31,7 @@ public struct SettingChange: Hashable, Sendable, CustomStringConvertible {
         case .creation where key == "primary_region": "matriarch region move \(new)"
         case .creation where key.hasSuffix("_password_file"): "matriarch password rotate"
         case .creation, .joining:
-            "this setting cannot be changed, so the new value will never apply: put the previous value back"
+            "this setting cannot be changed, so the new value is ignored: put the previous value back"
         }
     }
 }

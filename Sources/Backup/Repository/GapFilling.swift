@@ -44,7 +44,7 @@ public struct GapFilling: Sendable {
         }
         if count > 0 {
             Log.notice(
-                "WAL that was missing in one backup repository was copied from the other repository.",
+                "WAL that was missing in one backup repository was copied from the other repository",
                 [("files", "\(count)")])
         }
         return count > 0
