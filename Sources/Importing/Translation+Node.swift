@@ -12,14 +12,14 @@ extension Translation {
             return nil
         }
         let standard = Configuration.standard
-        let proxy = number(clients, for: "proxy_port") ?? standard.proxyPort
-        var lines = [
-            Line(
-                key: "proxy_port", value: "\(proxy)",
-                comment:
-                    "Taken from \(clients.key). Clients keep using this port, which the proxy takes over "
-                    + "from Postgres")
-        ]
+        let imported = number(clients, for: "proxy_port")
+        let proxy = imported ?? standard.proxyPort
+        let kept = "Clients keep using this port, which the proxy takes over from Postgres"
+        let origin =
+            imported == nil
+            ? "Matriarch's default, because \(clients.key) could not be imported"
+            : "Taken from \(clients.key). \(kept)"
+        var lines = [Line(key: "proxy_port", value: "\(proxy)", comment: origin)]
         var taken = [proxy]
         var others = [
             ("postgres_port", standard.postgresPort), ("proxy_readonly_port", standard.proxyReadonlyPort),

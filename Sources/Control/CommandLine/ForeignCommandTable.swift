@@ -74,7 +74,7 @@ enum ForeignCommandTable {
             flags: [
                 ForeignCommand.Flag("-p --pg =", .setting(prefix: "")),
                 ForeignCommand.Flag("-s --set =", .setting(prefix: "postgresql.parameters.")),
-                ForeignCommand.Flag("--apply --replace =", .refused(settingsAdvice)),
+                ForeignCommand.Flag("--apply --replace =", .refused("Instead, \(settingsAdvice)")),
                 ForeignCommand.Flag("-q --quiet", .ignored), unasked,
             ]),
         ForeignCommand("switchover", runs: "switchover", .clusterOrTarget, flags: handOver),

@@ -71,7 +71,7 @@ struct PatroniImport {
             guard let value = text(theirs) ?? (theirs.contains(".") ? nil : text("postgresql." + theirs))
             else {
                 let text =
-                    "This key is missing from Patroni's file, so \(ours) keeps Matriarch's default. "
+                    "No value was found in Patroni's file, so \(ours) keeps Matriarch's default. "
                     + "If the value comes from a PATRONI_ environment variable, set \(ours) yourself: "
                     + "the import does not read those variables."
                 result.remark(.attention, theirs, text)
