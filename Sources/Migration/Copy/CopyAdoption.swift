@@ -76,8 +76,8 @@ public struct CopyAdoption {
         let notes =
             try kept() + [
                 renamed,
-                "\(copy.dataDirectory) is ready for adoption, and is now at "
-                    + "\(place.move(isStandby: false))",
+                "the data from \(copy.dataDirectory) is now in "
+                    + "\(place.move(isStandby: false)), and is ready for adoption by matriarchd",
             ]
         try Files.removeDurably("\(instance.adoptedDirectory)/\(Self.notesName)")
         return notes

@@ -33,8 +33,7 @@ package struct CopySettings {
         let kept = try keys(in: shared).filter { !Self.originKeys.contains($0) }
         if !kept.isEmpty {
             notes.append(
-                "these settings of the original cluster keep their values, and move to this copy's "
-                    + "postgresql.conf: "
+                "these cluster-wide settings of the original cluster move to this copy's postgresql.conf: "
                     + kept.joined(separator: ", "))
         }
         let removed = Set(try [main, automatic, shared].flatMap(keys)).intersection(Self.originKeys)

@@ -14,7 +14,7 @@ package struct AccessRules {
     private static let aliasNote =
         "# An alias is the address that Postgres sees for such a client. It stands for the client's network."
     private static let unaliasedHeading =
-        "# These members have been offline since the access rules began to depend on client addresses.\n"
+        "# These members have not yet confirmed the change to access rules that depend on client addresses.\n"
         + "# Their proxies may not tell Postgres where a client comes from, so their clients are refused."
     private static let failureNote =
         "# FAULT: the cluster's access rules are left out of this file. For help, run `matriarch doctor`."
@@ -239,7 +239,7 @@ package struct AccessRules {
                 "local  all  all  scram-sha-256",
                 "local  replication  all  reject",
                 "host  all,replication  \(admin)  all  reject",
-                "# Only members may use the replication role, to stream WAL and to run pg_rewind.",
+                "# Over the network, only members may use the replication role (for WAL and pg_rewind).",
             ]
         let others = [
             "host  replication  all  all  reject", "# People and applications.",

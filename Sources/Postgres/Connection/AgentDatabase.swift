@@ -58,8 +58,9 @@ package struct AgentDatabase {
             do throws(PostgresError) {
                 _ = try borrowed.query("create database \(Self.spare) template template0", until: limit)
                 Log.notice(
-                    "the database named '\(Self.usual)' is missing or accepts no connections, so the "
-                        + "agent has created the database \(Self.spare) for its own sessions")
+                    "the database named '\(Self.usual)' is missing, accepts no connections or has a "
+                        + "connection limit. So the agent has created the database \(Self.spare) for its "
+                        + "own sessions")
             } catch {
                 // Another thread was first.
                 guard ["42P04", "23505"].contains(error.state?.code) else { throw error }
