@@ -117,13 +117,13 @@ extension Node {
             return "Postgres will be killed, and \(successor) will take over as primary"
         }
         if breaksLoop {
-            return "this member stays primary, because earlier failovers did not fix the problem"
+            return "\(me) stays primary, because earlier failovers did not fix the problem"
         }
-        if isPaused { return "this member stays primary, because the cluster is paused" }
+        if isPaused { return "\(me) stays primary, because the cluster is paused" }
         if document?.durability.isQuorum != true, !settings.hangFailover {
-            return "this member stays primary, because hang_failover is off"
+            return "\(me) stays primary, because hang_failover is off"
         }
-        return "this member stays primary, because no other member can take over"
+        return "\(me) stays primary, because no other member can take over"
     }
 
     /// Why this member should not become primary now, according to the probes.

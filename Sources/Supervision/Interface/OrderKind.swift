@@ -86,7 +86,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case .install: "switching to the new PostgreSQL version"
         case .undoUpgrade: "reverting to the data from before the upgrade"
         case .tendUpgrade:
-            "updating optimizer statistics and registering the upgrade in the backup repository"
+            "finishing the major upgrade (planner statistics and backup repository)"
         case .tidyUpgrade: "removing the upgrade's files"
         }
     }

@@ -134,7 +134,7 @@ extension Node {
         if known.address != described.address, let heard = report(of: known.id), isReachable(known.id),
             heard.nonce != nil, heard.nonce != sender.nonce
         {
-            return "another machine named \(known.id) still answers at \(known.address) (its state is "
+            return "an agent named \(known.id) still answers at \(known.address) (its state is "
                 + "\(heard.report.state.rawValue)). If the joining node is a duplicate of that machine "
                 + "(a cloned virtual machine), give it "
                 + "its own node_name and an "

@@ -48,7 +48,7 @@ extension Node {
         }
         let able = heard.compactMap(next.member).count { !$0.neverLeads }
         return able < Node.fewestAbleToLead
-            ? "no failover would be possible, because only one remaining voter is reachable and "
+            ? "no failover would be possible, because fewer than two remaining voters are reachable and "
                 + "promotable" : nil
     }
 

@@ -18,8 +18,7 @@ extension Node {
         // Being configured is enough: clients may be waiting for synchronous standbys that only a change of
         // the members can bring.
         if !isConfigured {
-            return
-                Node.notNow("the leader \(me) does not accept writes as primary yet")
+            return Node.notNow("the leader \(me) does not accept writes as primary yet")
         }
         if switchover.isRunning { return Node.notNow("a switchover is under way") }
         return changeUnderWay(in: document, canPropose: raft.canPropose)

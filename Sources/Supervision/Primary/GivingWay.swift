@@ -9,14 +9,16 @@ extension Rule {
         why:
             "This member lets the synchronous standbys connect to the new primary first, because commits "
             + "wait for them.",
-        applies: { $0.givesWay }, action: { _ in .wait("the new primary is about to accept writes") })
+        applies: { $0.givesWay },
+        action: { _ in .wait("waiting for the new primary, which is about to accept writes") })
 
     static let deferStart = Rule(
         name: "defer-start",
         why:
             "This member, the former primary, briefly delays its start as a standby, so that the new "
             + "primary accepts writes sooner.",
-        applies: { $0.defersStart }, action: { _ in .wait("the new primary is about to accept writes") })
+        applies: { $0.defersStart },
+        action: { _ in .wait("waiting for the new primary, which is about to accept writes") })
 }
 
 extension Node {

@@ -64,7 +64,7 @@ extension StatusReport {
         if let sourceSummary {
             let problem = Problem.alarm(
                 .sourceFails, sourceSummary,
-                remedy: "fix the reported problem. If the source cluster is lost, promote this cluster",
+                remedy: "fix the reported problem. Promote this cluster only if the source cluster is lost",
                 after: Self.sourceDelay)
             return source?.failure == nil && leader != nil ? problem.routine(for: nil) : problem
         }

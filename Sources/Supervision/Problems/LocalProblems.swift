@@ -5,6 +5,11 @@ extension Node {
     /// A start, or the steps between a failover and a rewind, take less.
     private static let idlenessDelay = Duration.seconds(40)
 
+    private static let fillingDiskRemedy =
+        "if WAL is held for a slot, get the slot's consumer to catch up (drop a slot only if its consumer "
+        + "is gone for good). If WAL is held for the archive, fix archiving. Otherwise "
+        + Finding.fullDiskRemedy
+
     /// Asked at each step, so it builds no text while all is well.
     var localProblems: [Problem] {
         var found = alarms.outside.compactMap { now < $0.until ? $0.problem : nil }
@@ -19,7 +24,7 @@ extension Node {
                 ? unusableDataRemedy
                 : "move that directory away, or point data_directory elsewhere")
         add(.walSpaceLow, health.report.flatMap { $0.isSpaceScarce ? scarcity($0) : nil }, room)
-        add(.diskFilling, diskWarning, room)
+        add(.diskFilling, diskWarning, Node.fillingDiskRemedy)
         add(
             .failoverLoop, loopAdvice,
             "find the cause in the server log (`journalctl -u matriarch-guard`) on \(me) and on the "

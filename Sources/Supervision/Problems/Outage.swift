@@ -109,8 +109,8 @@ extension Node {
                 "\(former) had been shut down"
             } else {
                 last == nil
-                    ? "no agent had seen a working primary since its own start (possible cause: the "
-                        + "whole cluster was down)" : nil
+                    ? "no reachable agent had seen a working primary since it started (possible "
+                        + "cause: the whole cluster was down)" : nil
             }
         // Postgres has outlived its agent, without which the proxies may have held replies back.
         let wasUnwatched =

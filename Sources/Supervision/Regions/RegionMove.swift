@@ -63,7 +63,7 @@ extension Node {
         if voters.count < 3 {
             let risk =
                 "\(region) will have fewer than three voters, so there will be no automatic failover."
-            lines.append(.warning("\(risk) More members of \(region) can vote once they hold valid data"))
+            lines.append(.warning("\(risk) Failover needs three members in \(region) that can vote"))
         }
         if document.durability.isQuorum, !hasSyncStandby(beside: target, in: region, document) {
             let risk = "no other member in \(region) can be a synchronous standby: commits will not wait for"

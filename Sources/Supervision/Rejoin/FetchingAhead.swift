@@ -3,8 +3,8 @@ import Consensus
 extension Rule {
     static let fetchAhead = Rule(
         name: "fetch-ahead",
-        why: "While Postgres still replays its local WAL, the agent fetches newer WAL in advance, so "
-            + "that none is missing later.",
+        why: "While Postgres still replays its local WAL, the agent fetches newer WAL now, because "
+            + "the primary may remove it.",
         applies: { $0.planToFetchAhead != nil },
         action: { node in node.planToFetchAhead.map { .order(.fetchWAL($0)) } ?? .wait(nil) })
 }

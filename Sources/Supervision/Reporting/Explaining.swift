@@ -152,7 +152,8 @@ extension Node {
                 + "(all members are reachable)"
         }
         return .init(
-            reason: "\(leader) is the leader but does not accept writes yet: \(reason)", remedy: remedy)
+            reason: "\(leader) was elected leader, but does not accept writes as primary yet: \(reason)",
+            remedy: remedy)
     }
 
     private func failedMembers(_ status: StatusReport) -> [Explanation.Blockage] {

@@ -280,7 +280,7 @@ extension StatusReport {
     public var sourceSummary: String? {
         guard let source else { return nil }
         guard let leader else {
-            return "no leader is elected now, so no member follows the source cluster at \(source.address)"
+            return "no leader is known, so no member follows the source cluster at \(source.address)"
         }
         if let failure = source.failure {
             return "the source cluster at \(source.address) can't be followed: \(failure)"

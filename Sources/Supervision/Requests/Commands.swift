@@ -104,7 +104,8 @@ extension Node {
                 "the cluster is released from Matriarch's control, so this command is refused")
             answer.reasonCode = .released
             return answer
-        case _ where view.refusesWrites && command.needsPrimary: return .refused(StandbySource.refusal)
+        case _ where view.refusesWrites && command.needsPrimary:
+            return .refused("this command is refused, because it needs a primary: \(StandbySource.refusal)")
         case (.forceQuorum(let region, let missing, let consent), _):
             return judgeNewGeneration(in: region, without: missing, consent)
         case (_, nil): return .tryAgain("no cluster yet")

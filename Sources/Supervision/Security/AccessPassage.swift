@@ -83,7 +83,7 @@ extension Rule {
     ) { document, _ in
         document.pass(under: document.security?.access)
         return "the tls setting is being changed. Until that is complete, the proxies pass each "
-            + "client's IP address to Postgres. Your access rules do not change, and you need not do anything"
+            + "client's IP address to Postgres. Your access rules do not change"
     }
 
     static let enforceAddresses = primaryChange(
@@ -97,14 +97,14 @@ extension Rule {
         guard !members.isEmpty else { return text }
         let names = members.map(\.name).joined(separator: ", ")
         return "\(text). \(names) did not confirm the change, so clients of the proxy there could "
-            + "bypass the rules on IP addresses. Postgres on all members therefore refuses clients "
+            + "bypass the rules on IP addresses. Postgres therefore refuses clients "
             + "from the machine of \(names) until matriarchd on that machine is reachable again"
     }
 
     static let noteAliases = primaryChange(
         "note-aliases",
-        why: "The leader unblocks clients from a member's machine, which was blocked until its agent "
-            + "received the new access rules.",
+        why: "The leader unblocks clients from a member's machine, because that member has "
+            + "the new access rules now, or was removed.",
         { $0.nextUnaliased }
     ) { document, members in
         let back = document.unaliased.filter { !members.contains($0) }
