@@ -6,7 +6,7 @@ extension PgBackRest {
     package static let trialStanzaPrefix = "matriarch-trial-"
     package static let briefLimit = Duration.seconds(30)
     package static let adviceOnEmptiness =
-        ". This means that the repository is empty. If its disk is not mounted, mount it. Otherwise run "
+        ". Possible cause: the repository is empty. If its disk is not mounted, mount it. Otherwise run "
         + "`matriarch backup configure` again with the same location to initialize the repository"
 
     /// The stanzas in the repository, one for each cluster. The own stanza may be empty; `write` comes first.

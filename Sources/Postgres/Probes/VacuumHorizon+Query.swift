@@ -9,8 +9,8 @@ extension VacuumHorizon {
               from pg_database where datconnlimit <> -2) ages
         left join (
             select greatest(age(xmin), age(catalog_xmin)), 'the replication slot ' || slot_name,
-                   format('have its consumer catch up. Only if the consumer is gone for good: '
-                          || 'select pg_drop_replication_slot(%L)', slot_name),
+                   format('have the consumer of the replication slot %s catch up. Only if the consumer is '
+                          || 'gone for good: select pg_drop_replication_slot(%L)', slot_name, slot_name),
                    case when not active then slot_name::text end
             from pg_get_replication_slots()
             union all

@@ -61,8 +61,8 @@ public struct TLSTrial: Hashable, Codable, Sendable {
             let remedy =
                 wanted == false
                 ? "add ssl=off" : "run `matriarch config set tls=on`, which uses a built-in certificate"
-            return "Matriarch's setting tls is off, so Postgres's setting ssl=on needs a usable certificate "
-                + "of your own: \(error). Set ssl_cert_file and ssl_key_file, or \(remedy)"
+            return "while Matriarch's setting tls is off, Postgres's setting ssl=on needs a usable "
+                + "certificate of your own: \(error). Set ssl_cert_file and ssl_key_file, or \(remedy)"
         }
     }
 }

@@ -141,9 +141,9 @@ struct ApplicationFunctions {
     func state() throws(PostgresError) -> State {
         let name = try session.query(Self.stateQuery, until: deadline).value ?? ""
         guard let state = State(rawValue: name) else {
+            let result = name.isEmpty ? "no result" : "the unexpected result '\(name)'"
             throw PostgresError.refused(
-                "examining the schema matriarch",
-                "the agent's catalog query returned the unexpected result '\(name)'")
+                "examining the schema matriarch", "the agent's catalog query returned \(result)")
         }
         return state
     }

@@ -131,8 +131,8 @@ struct SurveySource {
         for (_, _, server) in answers
         where server.systemIdentifier != plan.systemIdentifier ?? server.systemIdentifier {
             view.doubts.append(
-                "the server at \(server.host) belongs to an unrelated cluster: its system identifier is not "
-                    + "this cluster's")
+                "the server at \(server.host) has a system identifier that is not this cluster's, so this "
+                    + "cluster can't replicate from that server")
             view.blindness = view.blindness ?? view.doubts.last
         }
         func rank(_ server: SourceView.Server) -> (Int, Int, Timeline, LSN) {

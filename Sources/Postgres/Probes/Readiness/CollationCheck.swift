@@ -196,8 +196,8 @@ struct CollationCheck {
                 + "results here" + (affected.map { "; \($0.summary)" } ?? ""),
             remedy: listing
                 + "install the same operating system, locales and PostgreSQL packages on that member as on "
-                + "the primary. If this is a planned upgrade, continue it instead: see \"Operating "
-                + "systems\" in the manual"
+                + "the primary. If you are upgrading the operating system on purpose, don't undo that, but "
+                + "follow \"Operating systems\" in the manual"
         )
     }
 }
