@@ -219,7 +219,7 @@ final class ControlSocket {
                 [("epoch", "\(directive.target?.epoch ?? 0)"), ("seen", "\(highest)")])
             send(
                 .ignored(
-                    "the route is outdated: the proxy has already seen a primary of the later term "
+                    "the route is outdated: the proxy already knows of a newer primary, elected in term "
                         + "\(highest)"),
                 to: fd)
         case .accepted:

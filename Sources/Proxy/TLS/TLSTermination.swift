@@ -88,9 +88,9 @@ final class TLSTermination {
     func noteForeignCertificate(at target: ProxyTarget?) {
         if foreign?.target != target, policy != nil {
             Log.notice(
-                "the proxy passes TLS through without decrypting it, because this node lacks the "
-                    + "private key of the Postgres server's certificate. Clients can connect, but a "
-                    + "switchover ends their sessions",
+                "the proxy passes TLS through without decrypting it, so these sessions can't be moved "
+                    + "to a new primary. Either this node lacks the private key of the Postgres server's "
+                    + "certificate, or the proxy's own TLS handshake with that server failed",
                 [("server", target.map { "\($0.address)" } ?? "")])
         }
         (foreign, seen) = ((target, policy?.keys, .after(Limit.foreignCertificate)), nil)

@@ -190,7 +190,7 @@ extension Node {
             "found \(founders.count) of the \(expected) nodes that bootstrap_expect asks for "
             + "in region \(home)"
             + (bootstrap.isDivided(withSource: settings.source != nil)
-                ? ". Nodes that differ from this one in having standby_source are not counted: "
+                ? ". Only some of the nodes have standby_source set: "
                     + "standby_source must be set on all of them, or on none" : "")
     }
 }

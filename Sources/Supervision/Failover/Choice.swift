@@ -86,8 +86,8 @@ extension Node {
         if let lag, !canCatchUp { return .wait(lag) }
         if isPaused, eligible.member != me {
             return .wait(
-                "\(eligible.member) would be promoted, but the cluster is paused: until you run "
-                    + "`matriarch resume`, only the last primary may run as primary"
+                "\(eligible.member) would be promoted, but the cluster is paused: until it is resumed "
+                    + "(`matriarch resume`), only the last primary may run as primary"
             )
         }
         if failover.wasTransferred(to: eligible.member, within: raft.timings.lease, at: now) {
@@ -156,8 +156,8 @@ extension Node {
         let why = barred.isEmpty ? "" : " (\(barred.joined(separator: "; ")))"
         return
             "no member can be promoted now. Each one that responded has no usable data or is ruled "
-            + "out\(why). If only its tags rule a member out, `matriarch failover --force` shows "
-            + "how to promote it"
+            + "out\(why). Bring back a suitable member. If a member is ruled out only by its tags, "
+            + "`matriarch failover --force` shows how to promote it"
     }
 
     /// Decides between two members at the same position: the higher priority wins, else this member, which

@@ -114,7 +114,7 @@ extension Node {
         else {
             let reason =
                 decision.reason ?? "the leader \(me) is in the middle of another step "
-                + "(\(decision.rule)). Try again in a few seconds"
+                + "(rule \(decision.rule)). Try again in a few seconds"
             return .tryAgain("a failover can't be forced yet: \(reason)")
         }
         guard holdsBack(chooseFreshest()) else {

@@ -229,8 +229,8 @@ extension Node {
             lines += [
                 "you risk two primaries, because \(names(gone)) may still be running, cut off from "
                     + "this node. A primary among them keeps accepting writes while a majority of the "
-                    + "old voters (\(names(document.voters.all))) renews its lease. First make sure "
-                    + "that the cut-off members are switched off",
+                    + "old voters (\(names(document.voters.all))) renews its lease, and then until that "
+                    + "lease expires. First make sure that the cut-off members are switched off",
                 "a member that comes back rejoins as a new member. Writes that only it has are discarded. "
                     + "At most \(Divergence.keptBytes.byteSize) of their WAL is saved in "
                     + "<data_directory>.diverged/",

@@ -81,7 +81,10 @@ extension Rule {
         },
         action: { node in
             guard case .promote(let member) = node.chooseFreshest() else { return .wait(nil) }
-            let merit = node.hasMuchToReplay(node.me) ? "can accept writes sooner" : "has more WAL"
+            let merit: String =
+                node.hasMuchToReplay(node.me)
+                ? "can accept writes sooner (\(node.me) still has much WAL to replay)"
+                : "has more WAL or is otherwise preferred"
             let isReadier = node.merit(of: member).grade > node.merit(of: node.me).grade
             let why: String = isReadier ? "\(node.me) is not ready" : "\(member) \(merit)"
             return .release(
