@@ -69,7 +69,7 @@ struct Rotation {
         throw Failure(
             poller.codeWhenLate,
             "the rotation did not finish within \(Self.timeout.wholeSeconds) s, but the cluster keeps "
-                + "trying: \(lacking)"
+                + "trying. Current state: \(lacking)"
         )
     }
 

@@ -92,9 +92,9 @@ extension Node {
     /// but no open primary, because one of those settings may be what keeps the primary from opening.
     private func settingsBlocked(_ change: SettingsChange, _ document: ClusterDocument) -> String? {
         if change.isOfPostgres {
-            if switchover.isRunning { return "a switchover is under way" }
+            if switchover.isRunning { return Node.notNow("a switchover is under way") }
             if !raft.canPropose {
-                return "another change of the cluster's configuration is still in progress"
+                return Node.notNow("another change of the cluster's configuration is still in progress")
             }
         } else {
             if let reason = changesBlocked(document) { return reason }

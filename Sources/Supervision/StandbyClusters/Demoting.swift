@@ -67,7 +67,7 @@ extension Rule {
         name: "await-source",
         why:
             "This cluster was demoted. Its primary stays stopped, so that the other site can "
-            + "take over without losing writes.",
+            + "verify the shutdown and take over.",
         remedy: "run `matriarch cluster promote` at the other site",
         applies: { $0.view.isDemoting && ($0.isLeader || $0.isPrimaryOnRecord) },
         action: { node in

@@ -27,7 +27,7 @@ extension Node {
         let objection = objection(toDemotingFor: server) ?? look.failure
         guard objection != nil || server.isPrimary || isSettledForStop else {
             return .tryAgain(
-                "the primary has only just started to accept writes. The demotion waits "
+                "the demotion waits until the primary has accepted writes for "
                     + "\(Node.leastOpenTime.wholeSeconds) s, so that the other site can find this primary")
         }
         if let why = objection ?? refusalToStop(for: server, look.comparison) {
@@ -253,8 +253,8 @@ extension Node {
         }
         guard let look = leadership?.source.takeFreshView(at: now), promotedSource == nil else {
             return .tryAgain(
-                "the demotion is not undone yet, because the check of whether the other site was "
-                    + "promoted has not finished. Try again")
+                "the demotion is not undone: the other site is still being checked, or has already "
+                    + "been promoted. See `matriarch status` before you try again")
         }
         let warnings = [risk] + look.doubts.map { "the other site may already accept writes (\($0))" }
         let lines =

@@ -44,7 +44,7 @@ extension Node {
         let steps = [
             "this cluster stops following the source cluster at WAL position \(end). A member "
                 + "that has all WAL up to that position becomes the primary",
-            "if the source cluster runs as a primary after this, drop the replication slot "
+            "if the source cluster runs again and has not been demoted, drop the replication slot "
                 + "\(document.sourceSlot) there. Otherwise that slot will retain WAL",
         ]
         let lines = losses.map(AnswerLine.warning) + (shutdown + steps).map(AnswerLine.plain)
@@ -115,7 +115,7 @@ extension Node {
                     + "which this cluster will not receive after its promotion")
         } else if look.shutdown == nil {
             losses.append(
-                "this cluster has not received a shutdown record from the source cluster, so the "
+                "the WAL received from the source cluster does not end with a shutdown record, so the "
                     + "source's last commits may be missing")
         } else if let doubt = leadership?.source.proof.doubt(aboutShutdownAt: end) {
             losses.append(doubt)

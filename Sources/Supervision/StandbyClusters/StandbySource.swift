@@ -27,7 +27,9 @@ public struct SourceLogin: Hashable, Codable, Sendable {
 /// What the document says of the source of a standby cluster (protocol: Standby clusters).
 public struct StandbySource: Hashable, Codable, Sendable {
     public static let refusal =
-        "a standby cluster accepts no writes until you run `matriarch cluster promote`"
+        "a standby cluster accepts no writes, and neither does a demoted one. Run "
+        + "`matriarch cluster promote` on it only if it is to take over and the other site no longer "
+        + "accepts writes"
     public static let slotPrefix = "standby_"
 
     /// How the name of the slot ends that the cluster with this identifier keeps at its source.

@@ -80,7 +80,7 @@ extension Node {
             return (
                 document,
                 "this cluster was promoted earlier, so a standby_source setting that is left over "
-                    + "from that time does not block its writes. It is safer to remove the setting"
+                    + "from that time does not block its writes"
             )
         }
         guard let exempt = document.formerSource, !exempt.allSatisfy((settings.source?.hosts ?? []).contains),

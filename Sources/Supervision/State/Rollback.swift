@@ -159,8 +159,8 @@ extension Node {
         record(
             .rolledBack, .alarm,
             "this member was restored to an older state (such as a snapshot). It does not vote "
-                + "until a leader admits it again, which is automatic. Its agent's state file is at "
-                + "write number \(store.ledger.began), but \(sender.member) has already seen number "
+                + "until a leader admits it again, which is automatic. Its agent started with the state file "
+                + "at write number \(store.ledger.began), but \(sender.member) has already seen number "
                 + "\(verdict.reached)"
         )
         persist()

@@ -80,7 +80,7 @@ struct Obstacle: Sendable {
             guard let unfit = node.freshReport(of: member.id)?.unfit, !document.bars(member) else {
                 return nil
             }
-            return "\(member.id) can't lead: \(unfit)"
+            return "\(member.id) can't become the primary: \(unfit)"
         }.passing { node, member, _ in
             node.freshReport(of: member.id)?.unfitCode?.isTemporary ?? false
         },

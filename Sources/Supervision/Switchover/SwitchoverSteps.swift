@@ -3,8 +3,8 @@ import Consensus
 extension Rule {
     static let switchoverOvertaken = Rule(
         name: "switchover-overtaken",
-        why: "An unfinished switchover request is cleared, because it was already tried or is "
-            + "older than the last election.",
+        why: "This switchover request was already tried or predates the last election. Only a "
+            + "move to another region may continue.",
         applies: { node in
             guard node.writesAsPrimary, let intent = node.document?.switchover else { return false }
             return intent.term != node.raft.term || intent.from != node.me

@@ -30,7 +30,7 @@ struct BackupListView {
     }
 
     private static func state(of backup: BackupCatalog.Backup) -> String {
-        if !backup.isOnHistory { return "on a timeline abandoned in a failover" }
+        if !backup.isOnHistory { return "has changes discarded in a failover" }
         if !backup.isRestorable { return "its WAL is missing" }
         if backup.isBroken == true { return "its files are missing or damaged" }
         return backup.hasErrors ? "has damaged pages" : "ok"

@@ -127,7 +127,9 @@ struct RestoreCommand: Subcommand {
             throw Problem(description: (reply.failure ?? reply.code.meaning) + advice, code: reply.code)
         }
         if let why = source.whyNoMark ?? source.mark?.failure {
-            Transcript.complain("warning: \(why); only WAL that is already in the archive can be restored\n")
+            Transcript.complain(
+                "warning: \(why). This does not stop the restore, but only WAL that is already in the "
+                    + "archive can be restored\n")
         }
         return source
     }

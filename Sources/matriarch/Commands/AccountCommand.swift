@@ -51,7 +51,13 @@ struct AccountCommand: Subcommand {
             do throws(PostgresError) {
                 _ = try access.accounts(host: member.address, port: member.postgresPort).perform(request)
             } catch {
-                let cause = error.kind == .unreachable ? error.serverMessage : error.advice
+                let cause: String =
+                    switch error.kind {
+                    case .unreachable: error.serverMessage
+                    case .lost: "the connection to that member was lost"
+                    case .timedOut: "that member did not answer before the timeout"
+                    case .server, .refused, .cancelled: error.advice
+                    }
                 warn(
                     "the change was made, but any open sessions of the user on \(member.name) could "
                         + "not be terminated: \(cause)")

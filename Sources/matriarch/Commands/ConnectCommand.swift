@@ -86,7 +86,7 @@ struct ConnectCommand: Subcommand {
         }
         let send: RelayedSession.Send = { [conversation] in conversation.progress(after: $0) }
         do { try RelayedSession(send).end() } catch {
-            warn("the fallback login, which needs no password, also failed (\(error))")
+            warn("the fallback login, which needs no password, failed (\(error))")
             return nil
         }
         Transcript.complain(news)
