@@ -126,6 +126,11 @@ class Watch:
                 shared.cached_result[0], "closed", True
             ):
                 shared.cached_result = None
+        # pytest would raise a shared fixture's error again in every later test that uses the fixture.
+        for definitions in item._fixtureinfo.name2fixturedefs.values():
+            for fixture in definitions:
+                if fixture.cached_result and fixture.cached_result[2]:
+                    fixture.cached_result = None
 
     def pytest_runtest_logreport(self, report):
         outcome, text, *_ = self.outcomes.get(report.nodeid, ("passed", ""))
