@@ -123,7 +123,7 @@ extension Node {
         if disk.isShortOfInodes {
             return
                 "the disk of \(disk.path) has \(disk.percent)% of its inodes in use, and only "
-                + "\(disk.freeInodes) are free: \(Finding.fullDiskRemedy)"
+                + "\(disk.freeInodes) are free"
         }
         var text = "the disk of \(disk.path) is \(disk.percent)% full, \(disk.freeBytes.byteSize) are free"
         if disk.percent < limit, document?.fullDisk == nil, let seconds = space.seconds(until: limit) {

@@ -22,7 +22,10 @@ struct FailoverCommand: Subcommand {
         if invocation.has(.abort) { return schedule.abortSwitchover() }
         var poller = StatusPoller(conversation)
         guard let before = firstStatus(&poller) else { return poller.code }
-        if before.source != nil { return fail(.refused, StandbySource.refusal) }
+        if before.source != nil {
+            return fail(
+                .refused, "this command is refused, because it needs a primary: \(StandbySource.refusal)")
+        }
         if !before.writable, invocation.has(.force) {
             return ForceCommand(conversation: conversation, before: before).run()
         }

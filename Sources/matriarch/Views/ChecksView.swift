@@ -8,7 +8,7 @@ struct ChecksView {
     var lines: [String] {
         let rows = checks.map { check in
             let otherwise =
-                check.isFailing ? screen.paint("failing", .bad) : screen.paint("not proven", .warning)
+                check.isFailing ? screen.paint("failing", .bad) : screen.paint("not checked", .warning)
             let result = check.isPassing ? screen.paint("passing", .good) : otherwise
             return [check.node, check.group, check.name, result, StatusView.age(check.ageMilliseconds), ""]
         }

@@ -19,7 +19,8 @@ struct ExplainView {
         }
         if !told.losses.isEmpty {
             lines += ["", "If a machine is lost now"]
-            lines += rows(told.losses.map { ($0.lost.joined(separator: " or "), "", [$0.text]) })
+            lines += rows(
+                told.losses.map { ("if \($0.lost.joined(separator: " or ")) is lost:", "", [$0.text]) })
         }
         if let zones = told.zoneLosses, !zones.isEmpty {
             lines += ["", "If a zone is lost now"]

@@ -67,7 +67,7 @@ struct StatusView {
             lines += screen.hang("\(command.text) at \(command.date)", behind: "Scheduled: ")
         }
         if let reason = report.reason, report.problemList.isEmpty {
-            lines += screen.hang("\(report.node) waits: \(reason) [\(report.rule)]", behind: "")
+            lines += screen.hang("\(report.node) is waiting (rule \(report.rule)): \(reason)", behind: "")
         }
         return lines + upgrade + backups
     }

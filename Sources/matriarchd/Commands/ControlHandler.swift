@@ -50,7 +50,8 @@ final class ControlHandler: ControlServerDelegate {
             command: entry.id, arguments: arguments, asker: by, request: node.request, id: id, server: server)
         let schedule = ScheduleRequest(call: call, node: node)
         if node.document?.refusesWrites == true, Self.needingPrimary.contains(entry.id) {
-            return call.fail(.refused, StandbySource.refusal)
+            return call.fail(
+                .refused, "this command is refused, because it needs a primary: \(StandbySource.refusal)")
         }
         switch entry.id {
         case .status, .alarms: call.reply(DatedStatus(node.status()))

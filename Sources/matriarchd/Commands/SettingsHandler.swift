@@ -214,8 +214,7 @@ final class SettingsHandler: PeerService {
             return nil
         }
         return "synchronous_commit = \(level) has no effect while the cluster replicates "
-            + "synchronously. Matriarch then keeps synchronous_commit = on, so that a failover "
-            + "loses no commit"
+            + "synchronously. Matriarch then overrides it, so that commits wait for a standby"
     }
 
     /// The reason not to submit the change to the leader; nil when there is none.

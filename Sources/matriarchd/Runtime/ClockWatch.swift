@@ -58,7 +58,7 @@ final class ClockWatch {
                 + "\(ClockAgreement.tolerance) s. Check NTP on all members"
         case .stepped:
             "the clock of \(node.me) has just been changed. If the new time is right, do nothing: it is "
-                + "trusted after \(ClockAgreement.settlingTime.components.seconds / 60) min"
+                + "trusted after \(ClockAgreement.settlingTime.wholeSeconds / 60) min"
         }
     }
 
@@ -90,7 +90,7 @@ final class ClockWatch {
                     + "does not agree with a majority of the members. A primary with such a clock \(held)"
             case .stepped(let step):
                 "was set \(step > 0 ? "forward" : "back") by \(abs(step)) s: for "
-                    + "\(ClockAgreement.settlingTime.components.seconds / 60) minutes this member \(held)"
+                    + "\(ClockAgreement.settlingTime.wholeSeconds / 60) minutes this member \(held)"
             }
         isAlarmed = alarm != nil
         let remedy = "correct the clocks, and run chrony on each member"

@@ -116,7 +116,7 @@ final class SettingsCheck {
             }
             return Finding(
                 .warning, "settings",
-                "the new value of \(change.key) (\(change.origin)) has not taken effect yet",
+                "the new value of \(change.key) (\(change.origin)) has not taken effect",
                 remedy: change.remedy)
         }
     }

@@ -84,7 +84,7 @@ final class DiskWait: ControlServerDelegate {
             try worker.submit({ [disks] in disks.missing() }) { [unowned self] found in
                 isLooking = false
                 guard let found else {
-                    Log.notice("all disks that this node needs are mounted now, so the agent starts")
+                    Log.notice("no disk is missing any more, so the agent starts")
                     return end(.beginAgain)
                 }
                 if found != missing { (missing, toldAt) = (found, nil) }

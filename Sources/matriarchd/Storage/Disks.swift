@@ -174,8 +174,8 @@ final class Disks: Sendable {
                 return Log.info(
                     "a missing mount may go unnoticed, because the agent has no place to save "
                         + "its list of this node's disks. Make one of \(directories) writable. That "
-                        + "directory must not be on a disk that is mounted for this node's data, WAL "
-                        + "or state"
+                        + "directory must not be on a disk that is mounted for this node's data, WAL, "
+                        + "tablespaces or state"
                 )
             }
             try Files.replaceDurably(file, try JSON.bytes(of: entries), mode: 0o644)

@@ -69,7 +69,7 @@ struct StateDirectory {
             }
         case .corrupt(let damage):
             throw StartError(
-                "matriarchd can't start, because the state in \(path) is damaged in both copies "
+                "the state in \(path) is damaged in both copies "
                     + "(\(damage)). First check the disk for faults. Then wait until another member is the "
                     + "primary. Only then move state.a and state.b away and start matriarchd. This node "
                     + "then rejoins, and its Postgres data may be replaced by a clone of the primary"
