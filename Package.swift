@@ -196,7 +196,8 @@ let package = Package(
         tests(
             "PackageTests", ["Lab", "Platform", "TestSupport"],
             exclude: [
-                "boot.sh", "container.sh", "image.sh", "root.sh", "upgrades.sh", "watchdog.sh",
+                "boot.sh", "container.sh", "image.sh", "root.sh", "untyped-blocks.txt", "upgrades.sh",
+                "watchdog.sh",
             ]),
         tests(
             "ReleaseTests",
