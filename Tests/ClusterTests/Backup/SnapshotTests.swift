@@ -64,7 +64,7 @@ extension RealPostgres {
             let early = try story.copy(story.primary, to: node, withState: false, as: "early")
             try story.expectRefusal(early, on: node, "points to files that the data directory")
             try repoint(early)
-            try story.expectRefusal(early, on: node, "would create a tablespace in \(space)")
+            try story.expectRefusal(early, on: node, "would replay a CREATE TABLESPACE in \(space)")
 
             try story.run("checkpoint")
             let late = try story.copy(story.primary, to: node, withState: false)
@@ -226,7 +226,7 @@ private final class SnapshotStory {
         let wrong = [
             ["peers": standby.address, "bootstrap_expect": "1"]: "Remove `peers` on this node",
             ["cluster_secret_file": origin.directory + "/shared/cluster.secret"]: "matriarch secret create",
-            ["state_directory": primary.stateDirectory]: "still uses state_directory",
+            ["state_directory": primary.stateDirectory]: "a running agent uses state_directory",
         ]
         for (settings, remedy) in wrong {
             try node.configure(settings)
@@ -234,7 +234,7 @@ private final class SnapshotStory {
             try origin.machine.write(own, to: node.configurationPath)
         }
         try origin.machine.write("", to: copy.directory + ".rewinding")
-        try expectRefusal(copy, on: node, "during a clone, a rewind")
+        try expectRefusal(copy, on: node, "while the member was being cloned, being rewound")
         try Files.removeDurably(copy.directory + ".rewinding")
 
         let wal = copy.directory + "/pg_wal"

@@ -127,7 +127,7 @@ extension RealPostgres {
                 "insert into bulk select repeat('x', 7000) from generate_series(1, 25000)",
                 within: Arena.timeout)
             try cluster.until("\(standby.name) has stopped, and says what to do", within: Arena.timeout) {
-                try primary.view().member(standby.name)?.reason?.contains("small enough to fit") == true
+                try primary.view().member(standby.name)?.reason?.contains("shrinks enough to fit") == true
             }
             // The disk has the others' size again, and is full of this member's own WAL. Neither its agent
             // nor a Postgres that it has started again may see the room in between.
@@ -157,7 +157,7 @@ extension RealPostgres {
             }
             try session.run("create table after as select 1 as one")
             try cluster.until("\(standby.name) says what to do", within: Arena.timeout) {
-                try primary.view().member(standby.name)?.reason?.contains("small enough to fit") == true
+                try primary.view().member(standby.name)?.reason?.contains("shrinks enough to fit") == true
             }
             #expect(Processes.isAlive(postmaster))
             try awaitClone(of: standby, in: cluster)
@@ -232,7 +232,8 @@ extension RealPostgres {
             for words in [["backup", "verify"], restore, restore + ["--repository", cluster.repository]] {
                 let outcome = try node.command(words, within: .seconds(120))
                 #expect(
-                    outcome.status != 0 && outcome.error.contains("disk_read_only_at (50%)"), "\(outcome)")
+                    outcome.status != 0 && outcome.error.contains("50% full (disk_read_only_at)"),
+                    "\(outcome)")
             }
             #expect(!node.log().contains("event=disk-read-only") && !Files.exists(disk + "/copy"))
         }

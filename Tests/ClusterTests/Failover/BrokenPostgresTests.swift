@@ -28,8 +28,11 @@ extension RealPostgres {
                 #expect(try last.view().term == term)
                 #expect(
                     try last.order("events").output.contains(
-                        "failover-loop: \(last.name): \(last.name) stays primary even if Postgres fails in "
-                            + "the same way again. Postgres has crashed on 3"))
+                        "failover-loop: \(last.name): Postgres has crashed on 3 primaries in a row, so "
+                            + "failovers did not help. Until Postgres has run normally for "))
+                #expect(
+                    try last.order("events").output.contains(
+                        "this member stays primary even if Postgres fails in the same way again"))
                 #expect(try last.order("status").output.contains("3 primaries in a row"))
 
                 // The loss of a machine is another matter.

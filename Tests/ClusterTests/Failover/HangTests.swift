@@ -166,7 +166,7 @@ extension RealPostgres {
             let took = Moment.current - fault
             print("a disk that hangs: another primary after \(took.seconds.rounded(toPlaces: 1)) s")
             #expect(
-                troubled.log().contains("in the kernel and can't write")
+                troubled.log().contains("in the kernel, but they can't write")
                     && !troubled.hasLogged("abdicated", 1))
             #expect(
                 troubled.processes.contains { $0.state == "D" },

@@ -109,7 +109,9 @@ extension RealPostgres {
             let told = try cluster.spares.map { try $0.command("explain").output }
             #expect(told[0].contains("this machine is a copy of pg1"), "\(told)")
             let original = try cluster.nodes[0].command("explain").output
-            #expect(original.contains("the peers setting on pg1 does not list"), "\(original)")
+            #expect(
+                original.contains("pg1 does not confirm the change, because its peers setting does not list"),
+                "\(original)")
             try cluster.destroy()
         }
 

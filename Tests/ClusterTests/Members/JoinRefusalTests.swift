@@ -54,7 +54,7 @@ extension RealPostgres {
                 let session = try Session(node.database, within: .seconds(5))
                 _ = try? session.run("select pg_promote()")
                 try cluster.until("its agent knows it", within: Arena.timeout) {
-                    node.log().contains("was promoted, or started, by hand")
+                    node.log().contains("somebody promoted Postgres by hand")
                 }
                 try cluster.until(.replica(node.name), within: Arena.timeout)
                 #expect(!marked.isSameCopy)
@@ -105,7 +105,8 @@ extension RealPostgres {
                 try stranger.pretendPostgres(major: other)
                 try stranger.returnPower()
                 try cluster.until("the stranger says which version is wanted") {
-                    stranger.log().contains("it has PostgreSQL \(other), but this cluster runs \(major)")
+                    stranger.log().contains(
+                        "\(stranger.name) has PostgreSQL \(other), but this cluster runs \(major)")
                 }
                 #expect(try cluster.primary().view().members.count == cluster.nodes.count)
                 try stranger.losePower()

@@ -27,7 +27,7 @@ extension RealPostgres {
                 try gone.stop()
                 try gone.start()
                 try cluster.until("it says that it was removed") {
-                    gone.log().contains("it was removed from this cluster")
+                    gone.log().contains("\(gone.name) was removed from this cluster")
                 }
                 #expect(try primary.view().member(gone.name) == nil)
                 try gone.stop()
