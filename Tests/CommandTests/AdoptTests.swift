@@ -46,7 +46,8 @@ extension BadInput {
             #expect(try node.view().timeline == 2)
             let again = try node.command("adopt", node.dataDirectory)
             #expect(
-                again.status == 1 && again.error.contains("matriarchd is running"), "\(again.error)")
+                again.status == 1 && again.error.contains("a running agent uses state_directory"),
+                "\(again.error)")
 
             try spare.start()
             try cluster.until(.whole([node.name, spare.name]), within: LoneNode.timeout)
@@ -79,7 +80,7 @@ extension BadInput {
             try lone.node.configure(["peers": "127.0.0.9", "bootstrap_expect": "3"])
             let misset = try lone.node.command("adopt", old)
             #expect(misset.status == configurationExit, "\(misset.error)")
-            #expect(misset.error.contains("set bootstrap_expect = 1 on this node"), "\(misset.error)")
+            #expect(misset.error.contains("Set bootstrap_expect = 1 on this node"), "\(misset.error)")
             #expect(Files.exists(old + "/PG_VERSION"))
             try lone.cluster.destroy()
         }

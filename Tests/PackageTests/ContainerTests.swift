@@ -84,7 +84,8 @@ struct ContainerTests {
         // `docker exec` hands on the same variables, and nothing that the start has made of them.
         let words = inside + ["env"] + variables + ["matriarch", "doctor", "--json"]
         let told = try Tool.attempt(words).output
-        #expect(told.hasPrefix("[") && !told.contains("would not start"), "\(told)")
+        let refusals = ["would not start", "would fail at its next start", "trial start of Postgres found"]
+        #expect(told.hasPrefix("[") && !refusals.contains { told.contains($0) }, "\(told)")
         let files = try Tool.run(inside + ["ls", "/etc/matriarch/conf.d"])
         #expect(files == "", "what is in there is the user's, who may share it or let nobody write there")
     }

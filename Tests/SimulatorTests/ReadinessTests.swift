@@ -42,7 +42,8 @@ struct ReadinessTests {
         cluster.makeUnready(standbys[1], by: .brokenSettings)
         cluster.run(for: .seconds(4))
         #expect(
-            cluster.explanation(by: primary)?.losses.first?.text.contains("although it is not ready") == true)
+            cluster.explanation(by: primary)?.losses.first?.text.contains(
+                "although it fails a readiness check") == true)
         cluster.crash(primary)
         #expect(
             cluster.run(within: .seconds(30)) { $0.primary == standbys[1] } != nil, "\(cluster.traceTail)")
