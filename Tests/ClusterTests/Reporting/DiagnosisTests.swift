@@ -15,7 +15,7 @@ extension RealPostgres {
                 let told = try others[0].command("explain").output
                 #expect(told.contains("\(old.name) is the primary and accepts writes"), "\(told)")
                 let loss = told.split(separator: "\n").first {
-                    $0.hasPrefix("  \(old.name) ") && $0.contains("takes over")
+                    $0.hasPrefix("  if \(old.name) is lost: ") && $0.contains("takes over")
                 }
                 #expect(loss?.contains("no acknowledged write is lost") == true, "\(told)")
                 try old.losePower()

@@ -31,7 +31,7 @@ extension RealPostgres {
             try cluster.until(.notReady(standbys[0], by: "archive"), within: Arena.timeout)
             try primary.expectEverywhere("no route", of: standbys[0])
             try cluster.machine.write("repo-ls\n", to: mark)
-            try expect("archive", of: standbys[0], is: "not proven", cluster)
+            try expect("archive", of: standbys[0], is: "not checked", cluster)
             try cluster.untilCheckPasses()
         }
 
@@ -42,12 +42,12 @@ extension RealPostgres {
             let (primary, standbys) = try cluster.startUntilReady()
             let (broken, sound) = (standbys[0], standbys[1])
             try primary.order("config", "set", "archive_command=test -n %f")
-            try expect("archive", of: sound, is: "not proven", cluster)
+            try expect("archive", of: sound, is: "not checked", cluster)
             let lock = try Session(primary.database, within: Arena.timeout)
             try lock.run("create database closed")
             try cluster.untilCheckPasses()
             try lock.run("begin; alter database closed rename to shut")
-            try expect("libraries", of: primary, is: "not proven", cluster)
+            try expect("libraries", of: primary, is: "not checked", cluster)
             try lock.run("rollback")
 
             _ = try primary.value(

@@ -322,7 +322,7 @@ extension RealPostgres {
             let force = try standby.command("quorum", "force", "--dry-run")
             #expect(!force.error.contains("majority is reachable"), "\(force)")
             try cluster.until(Condition("no leader is named") { $0.leader == nil }, seenBy: [standby])
-            #expect(try !standby.command("status").output.contains("\(primary.name) is the leader"))
+            #expect(try !standby.command("status").output.contains("\(primary.name) was elected leader"))
         }
     }
 }

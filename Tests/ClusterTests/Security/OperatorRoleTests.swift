@@ -171,7 +171,8 @@ private struct OperatorStory {
         try primary.order("user", "create", "dora")
         try standby.losePower()
         let warning = try primary.order("user", "drop", "dora").error
-        #expect(warning.contains("could not end the user's sessions on \(standby.name)"), "\(warning)")
+        #expect(
+            warning.contains("sessions of the user on \(standby.name) could not be terminated"), "\(warning)")
         #expect(try boss.value("select count(*) from pg_roles where rolname = 'dora'") == "0")
     }
 

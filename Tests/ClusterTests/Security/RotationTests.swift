@@ -71,7 +71,7 @@ extension RealPostgres {
                 #expect(try primary.command("doctor").output.contains("cp \(copy)"))
                 try spare.start()
                 try cluster.until("both sides say why the old secret is refused") {
-                    spare.log().contains("this node's cluster secret was rotated")
+                    spare.log().contains(#/this node (still )?uses an old cluster secret/#)
                         && locked.log().contains("copy \(copy) from \(locked.name)")
                 }
                 try cluster.until("the links of the former secrets have ended") {
@@ -94,7 +94,8 @@ extension RealPostgres {
                 }
                 try untilRotated(cluster)
                 #expect(try secret(of: primary) != first)
-                #expect(cluster.nodes.allSatisfy { !$0.log().contains("the password given here") })
+                #expect(
+                    cluster.nodes.allSatisfy { !$0.log().contains("the password configured on this node") })
                 try trial.writesGoOn()
                 try trial.expectNothingLost()
             }

@@ -22,7 +22,7 @@ extension RealPostgres {
                     try proxy.command("member", "promote-voter", proxy.name).error.contains("never votes"))
                 #expect(try proxy.command("switchover", "--to", proxy.name).error.contains("is a proxy"))
                 let forced = try proxy.command("quorum", "force", "--dry-run")
-                #expect(forced.error.contains("run the command on another member"), "\(forced)")
+                #expect(forced.error.contains("Run the command on a surviving data member"), "\(forced)")
 
                 let session = try stage.open(proxy)
                 try session.run("set app.tenant = 'kept'")

@@ -28,7 +28,7 @@ extension RealPostgres {
                 let unbound = ["channel_binding": "disable"]
                 let kinds: [(user: String, parameters: [String: String], outcome: String)] = [
                     ("app", [:], "t"), ("app", SessionStage.plain, "f"), ("trusted", unbound, "t"),
-                    ("clear", unbound, "login can't be repeated"), ("banned", [:], "refuses its login"),
+                    ("clear", unbound, "can't log in again"), ("banned", [:], "refuses its login"),
                     ("app", ["ssl_max_protocol_version": "TLSv1.2"], "ended: "),
                 ]
                 let opened = try nodes.flatMap { node in
@@ -81,7 +81,7 @@ extension RealPostgres {
                 var answer: UInt8 = 0
                 #expect(recv(probe, &answer, 1, 0) == 1 && answer == UInt8(ascii: "S"))
                 let plan = try home.order("switchover", "--dry-run").output
-                #expect(plan.contains("(3: the proxy only relays this"), "\(plan)")
+                #expect(plan.contains("(3 sessions, each because the proxy only relays this"), "\(plan)")
                 try stage.switchOver()
                 for session in certified { #expect(try session.outcome(of: "select").hasPrefix("ended: ")) }
             }

@@ -7,7 +7,7 @@ extension RealPostgres {
         "Kept sessions and login triggers", .tags(.sessions), .requiresRoot, .requiresPostgres,
         .requiresCluster)
     struct SessionLoginTriggerTests {
-        private static let reason = "its login can't be repeated"
+        private static let reason = "the proxy can't log in again"
         /// What the login trigger of each database does.
         private static let actions = [
             "audits": "insert into public.logins default values",

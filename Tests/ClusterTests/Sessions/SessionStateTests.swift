@@ -83,10 +83,10 @@ private struct Case {
             meanwhile: "alter role fickle password 'secret'"),
         Case(setup: [], ending: "refuses its login", user: "barred", meanwhile: "alter role barred nologin"),
         Case(
-            setup: [], ending: "default has changed", user: "tuned",
+            setup: [], ending: "same parameter settings", user: "tuned",
             meanwhile: "alter role tuned set work_mem = '5MB'"),
         Case(
-            setup: ["select current_setting('app.tenant', true)"], ending: "default has changed",
+            setup: ["select current_setting('app.tenant', true)"], ending: "same parameter settings",
             user: "tenant",
             meanwhile: "alter role tenant set app.tenant = 'other'"),
         Case(setup: [], ending: "is computed", parameters: ["dbname": "computing"]),
@@ -113,7 +113,10 @@ extension RealPostgres {
                 }
                 for statement in cases.compactMap(\.meanwhile) { try stage.administer(statement) }
                 let plan = try nodes[0].order("switchover", "--dry-run").output
-                #expect(plan.contains("2: it has temporary objects; 2: it has a cursor WITH HOLD"), "\(plan)")
+                #expect(
+                    plan.contains(
+                        "2 sessions, each because it has temporary objects; "
+                            + "2 sessions, each because it has a cursor WITH HOLD"), "\(plan)")
 
                 try stage.switchOver()
                 for (one, session, expected) in opened {

@@ -103,7 +103,7 @@ extension RealPostgres {
                     #expect(checked.status == 78 && checked.error.contains(words), "\(values): \(checked)")
                     try cluster.until("\(values) makes it not ready") {
                         try node.command("status", node.name, "--check").error.contains(
-                            "would not start again")
+                            "would fail at its next start")
                     }
                     try cluster.machine.write(good, to: node.configurationPath)
                 }

@@ -81,7 +81,7 @@ extension RealPostgres {
                 try first.until("the first site makes a backup by itself", within: .seconds(240)) {
                     try backupCount(at: first) > backups && first.nodes[0].command("alarms").status == 0
                 }
-                for words in ["no member has", "changed by hand"] {
+                for words in ["no member has", "no member could supply", "changed by hand"] {
                     #expect(!first.nodes.contains { $0.log().contains(words) }, "\(words)")
                 }
                 #expect(

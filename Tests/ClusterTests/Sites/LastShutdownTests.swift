@@ -12,6 +12,10 @@ extension RealPostgres {
         /// How the source's second run escapes the cluster.
         enum Escape: CaseIterable { case refusedLogin, restartedAgent, suspendedAgent, otherSystem }
 
+        private var mayHaveRunAgain: Regex<Substring> {
+            #/was started again after its shutdown|is past its shutdown record/#
+        }
+
         @Test("An old shutdown of the source is not taken for its last", arguments: Escape.allCases)
         func oldShutdown(_ escape: Escape) throws {
             let pair = try PlainPostgresPair(.strangers, placement: .loopback)
@@ -36,7 +40,7 @@ extension RealPostgres {
                 try source.stop()
             }
             let refusal = try node.command("cluster", "promote")
-            try #require(refusal.status == 1 && refusal.error.contains("may have been started"), "\(refusal)")
+            try #require(refusal.status == 1 && refusal.error.contains(mayHaveRunAgain), "\(refusal)")
 
             try source.start()
             try run("alter role site password 'old'")
@@ -89,7 +93,8 @@ extension RealPostgres {
             try first.until("it has decided") {
                 let check = try old.command("status", "--check")
                 return check.status == 0
-                    || (check.output + check.error).contains("does not accept writes yet: standby_source")
+                    || (check.output + check.error).contains(
+                        "does not accept writes as primary yet: standby_source")
             }
             try new.stop()
             try new.start()
@@ -112,7 +117,7 @@ extension RealPostgres {
             try first.nodes[0].value("create table later ()")
             try first.nodes[0].stop()
             let refusal = try second.nodes[0].command("cluster", "promote")
-            #expect(refusal.status == 1 && refusal.error.contains("may have been started"), "\(refusal)")
+            #expect(refusal.status == 1 && refusal.error.contains(mayHaveRunAgain), "\(refusal)")
             for each in [first, second] { try each.destroy() }
         }
 

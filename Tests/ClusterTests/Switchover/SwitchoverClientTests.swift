@@ -154,7 +154,10 @@ extension RealPostgres {
             let setting = log[..<streamEnd.lowerBound].matches(of: #/"wal_init_zero" changed to "(\w+)"/#)
             #expect(setting.last?.1 == "off", "the target made its segments sparse during the drain")
             #expect(told.status == 0, "\(told.error)")
-            for word in ["drained", "stopped", "detected", "elected", "frozen", "promoted", "open"] {
+            for word in [
+                "draining", "shutdown", "detection", "election", "stopping replication", "promotion",
+                "opening for writes",
+            ] {
                 #expect(told.output.contains(word), "no '\(word)' in:\n\(told.output)")
             }
         }

@@ -181,7 +181,9 @@ extension RealPostgres {
             _ = try run("insert into notes values (1)")
             try cluster.primary().createSubscriptions(11)
             let crowded = try cluster.primary().command(NewPostgres.upgrade, within: .seconds(300))
-            #expect(crowded.status == 1 && crowded.output.contains("refuses more than 10"), "\(crowded)")
+            #expect(
+                crowded.status == 1 && crowded.output.contains("reduce the subscriptions to 10"), "\(crowded)"
+            )
             _ = try run("drop subscription feed11")
             let refused = try cluster.primary().command(NewPostgres.upgrade, within: .seconds(300))
             #expect(refused.output.contains("have no connected consumer: app"), "\(refused)")

@@ -48,7 +48,8 @@ extension RealPostgres {
                 try cluster.machine.write("15", to: foreign + "/PG_VERSION")
                 let refused = try primary.command(NewPostgres.upgrade, within: .seconds(240))
                 #expect(
-                    refused.status == 1 && refused.error.contains("move that directory away"), "\(refused)")
+                    refused.status == 1 && refused.error.contains("move \(foreign)/PG_VERSION elsewhere"),
+                    "\(refused)")
                 try Files.removeDurably(foreign + "/PG_VERSION")
 
                 let programs = try GatedPrograms("initdb", in: cluster)

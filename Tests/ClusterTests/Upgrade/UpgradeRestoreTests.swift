@@ -33,7 +33,7 @@ extension RealPostgres {
             try node.upgrade()
             try stage.sql("insert into notes values ('after')")
             try cluster.until("the status says that the repository fails") {
-                try node.order("status").output.contains("will be tried again")
+                try node.order("status").output.contains("It will try again")
             }
             try cluster.machine.write("", to: cluster.directory + "/pgbackrest.works")
             try cluster.until("the upgrade finishes by itself") {

@@ -89,11 +89,11 @@ extension RealPostgres {
                 let outcome = try node.command(dryRun, within: .seconds(300))
                 #expect(outcome.status == status && outcome.output.contains(text), "\(outcome)")
             }
-            try expect(1, "B are free below disk_read_only_at (50%)")
+            try expect(1, "B are left before the disk is 50% full (disk_read_only_at)")
             try node.order("config", "set", "disk_read_only_at=off")
             try expect(0, "no member found a problem")
             try Tool.run(["fallocate", "--length=400M", node.directory + "/disk/filler"])
-            try expect(1, "B are free: free some disk space")
+            try expect(1, "B are left: free some disk space")
         }
     }
 }

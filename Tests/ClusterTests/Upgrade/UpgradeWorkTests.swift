@@ -12,7 +12,7 @@ extension RealPostgres {
             try cluster.until("the statistics are gathered", within: Arena.timeout * 2) {
                 let status = try cluster.primary().command("status", "--json").output
                 return !status.contains("statistics are being gathered")
-                    && !status.contains("will be tried again")
+                    && !status.contains("It will try again")
             }
         }
 
