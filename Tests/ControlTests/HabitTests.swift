@@ -72,7 +72,8 @@ import Testing
 
     private static let refusals: [(String, String)] = [
         ("-c /etc/patroni.yml list", "--config FILE"), ("-f repmgr.conf standby switchover", "--config FILE"),
-        ("list -f yaml", "use: --json"), ("list -f", "a value is missing"), ("list a b", "argument 'b'"),
+        ("list -f yaml", "For JSON, use --json"), ("list -f", "a value is missing"),
+        ("list a b", "argument 'b'"),
         ("list --group 1", "Citus"), ("list --to pg2", "no such flag"),
         ("query -c select", "matriarch connect"),
         ("edit-config", "matriarch config set"), ("edit-config -s ttl=30", "lease_duration"),

@@ -56,7 +56,8 @@ import Testing
         #expect(story.events.map(\.kind) == ["elected", "freeze", "promote", "failed", "follow"])
         let shown = EventsView(screen: Screen(hasColours: false, width: nil)).lines(.story(story))
         #expect(
-            shown.count == 2 && shown[1].contains("5600 ms without writes: detected 5000 ms, elected 100 ms"))
+            shown.count == 2
+                && shown[1].contains("5600 ms without writes: detection 5000 ms, election 100 ms"))
     }
 
     @Test func whatWasWrongIsToldInTheWordsOfWhoLostTheRole() throws {

@@ -56,7 +56,7 @@ import Testing
         stage.runUntil("both links are refused") { one.refused.count { $0 == retired } >= 2 }
         stage.runUntil("the other is told") {
             other.refused.contains {
-                "\($0)".contains("was rotated and is no longer valid; copy /etc/new.secret")
+                "\($0)".contains("is no longer valid after a rotation. Copy /etc/new.secret")
             }
         }
         #expect(one.connected.isEmpty && one.network.visitors.isEmpty)

@@ -65,7 +65,7 @@ private final class Transcript {
 
     @Test func aGuardThatDoesNotAnswerIsGivenUpInTime() throws {
         let node = try GuardedPostgres(standby: false)
-        let link = try link(to: node, until: "closed the guard does not answer")
+        let link = try link(to: node, until: "closed matriarch-guard does not answer")
         send(.hello(session: 5), over: link)
         try node.process.signal(SIGSTOP)
         send(.state, over: link, seconds: 0.3)
@@ -75,15 +75,15 @@ private final class Transcript {
         // The hello may have been answered before the guard was stopped, or not.
         #expect(
             transcript.lines.suffix(3) == [
-                "failed the guard does not answer", "failed the guard does not answer",
-                "closed the guard does not answer",
+                "failed matriarch-guard does not answer", "failed matriarch-guard does not answer",
+                "closed matriarch-guard does not answer",
             ])
         try node.process.signal(SIGCONT)
     }
 
     @Test func anAnswerThatCameWhileWeWereHeldUpCounts() throws {
         let node = try GuardedPostgres(standby: false)
-        let link = try link(to: node, until: "closed the guard does not answer")
+        let link = try link(to: node, until: "closed matriarch-guard does not answer")
         // The loop will find its timer ready before the socket.
         loop.at(.zero) {}
         let other = try GuardSession(
@@ -98,7 +98,7 @@ private final class Transcript {
 
     @Test func aGuardThatStoodStillWithTheAgentGetsTimeToAnswer() throws {
         let node = try GuardedPostgres(standby: false)
-        let link = try link(to: node, until: "closed the guard does not answer")
+        let link = try link(to: node, until: "closed matriarch-guard does not answer")
         let other = try GuardSession(socketPath: node.program.socketPath, session: nil)
         try node.process.signal(SIGSTOP)
         link.send(.hello(session: 5), timeout: .seconds(-1)) { [loop] _ in loop.stop() }
@@ -112,7 +112,8 @@ private final class Transcript {
 
     @Test func theGuardsDeathFailsWhatWaitsAndIsToldOnce() throws {
         let node = try GuardedPostgres(standby: false)
-        let closed = "closed the guard is gone: matriarch-guard closed the connection"
+        let closed =
+            "closed there is no connection to matriarch-guard (matriarch-guard closed the connection)"
         let link = try link(to: node, until: closed)
         try node.process.signal(SIGKILL)
         runLoop()
@@ -121,7 +122,9 @@ private final class Transcript {
         loop.run()
         #expect(
             transcript.lines == [
-                closed, "failed the guard is gone: the connection to matriarch-guard had already been lost",
+                closed,
+                "failed there is no connection to matriarch-guard "
+                    + "(the connection to matriarch-guard had already been lost)",
             ])
     }
 

@@ -93,7 +93,7 @@ struct HoldingTests {
         try fourth.send(Packet.startup())
         let fields = Packet.error(try fourth.receiveToEnd())
         #expect(fields["C"] == "57P03")
-        #expect(fields["M"]?.contains("3 clients are waiting") == true)
+        #expect(fields["M"]?.contains("clients that wait for one is full (3 clients)") == true)
         #expect(try proxy.state().held == 3)
         waiting[0].close()
         try waitUntil("a place is free again") { try proxy.state().held == 2 }

@@ -132,9 +132,10 @@ struct HopTests {
             try refusal(through: last.address, keys: ["bb"]).contains("not signed with this cluster's key"))
         #expect(try last.state().refused[.malformed] ?? 0 > 0)
         try Hops.writeClasses(Hops.classes + "127.9.0.1/32 10.0.0.1\n", in: last.directory)
-        #expect(try refusal(through: last.address).contains("line 5 must contain a network"))
+        #expect(try refusal(through: last.address).contains("line 5 is malformed (expected: a network"))
         try Files.removeDurably(last.directory.file("client-classes"))
-        #expect(try refusal(through: last.address).contains("client-classes can't be used: No such file"))
+        let missing = try refusal(through: last.address)
+        #expect(missing.contains(#/can't use .*client-classes, .* real address: No such file/#), "\(missing)")
     }
 
     @Test func heldClientsGoOnWhenTheClassesAreThere() throws {

@@ -116,7 +116,8 @@ import Testing
                 guard hasICU, Programs.binaries.hasPrefix("/usr/lib/") else { return }
                 // The ICU of a build that brings its own C++ library can't be asked.
                 #expect(
-                    notes.contains("collation version 1.5 of ICU (database icu); this machine has 15"),
+                    notes.contains(
+                        "collation version 1.5 of ICU (database icu). This machine has version 15"),
                     "\(notes)")
             }
         }

@@ -325,7 +325,7 @@ import Testing
             onRealPostgres {
                 let (a, b) = try Instance.withStandby(); defer { withExtendedLifetime(a) {} }
                 let plan = PostgresOrder.promote(PromotionPlan(timeline: 2, skip: []))
-                #expect(b.attempt(plan).reason?.contains("guard has no lease") == true)
+                #expect(b.attempt(plan).reason?.contains("because it has no lease") == true)
                 try b.arm()
                 #expect(b.attempt(plan).reason?.contains("has stopped receiving WAL") == true)
                 try b.perform(.freeze)

@@ -239,7 +239,7 @@ import Testing
                     Issue.record("it was not impossible")
                     return
                 }
-                #expect(reason.contains("pg_rewind says"), "\(reason)")
+                #expect(reason.contains("Output of pg_rewind:"), "\(reason)")
             }
         }
     }

@@ -258,7 +258,7 @@ import Testing
                     Issue.record("a log that was written by hand was taken for a standby's")
                     return
                 }
-                #expect(reason.contains("started, by hand"))
+                #expect(reason.contains("somebody promoted Postgres by hand"))
                 try b.perform(.clone(plan))
                 try b.perform(.startStandby(known))
                 try b.perform(.follow(b.upstream(a, timeline: 1)))
