@@ -95,7 +95,7 @@ extension Page {
         let history = report.news().filter { $0.kind != EventKind.refused.rawValue }
         let newest = history.suffix(Self.eventsShown).reversed().map { event -> HTML in
             let phases = event.phases.map {
-                "\($0.name) \(Figures.short(($0.milliseconds / 10).rounded() / 100)) s"
+                "\($0.label) \(Figures.short(($0.milliseconds / 10).rounded() / 100)) s"
             }
             let detail: HTML = phases.isEmpty ? .none : "<small>\(phases.joined(separator: ", "))</small>"
             return """

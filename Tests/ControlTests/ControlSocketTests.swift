@@ -80,7 +80,11 @@ struct ControlSocketTests {
     @Test(arguments: [
         (ControlRequest(command: "frobnicate"), "frobnicate: the agent has no such command"),
         (ControlRequest(command: "secret create"), "secret create: the agent has no such command"),
-        (ControlRequest(command: "status", arguments: ["to": "x"]), "--to: 'status' has no such flag"),
+        (
+            ControlRequest(command: "status", arguments: ["to": "x"]),
+            "--to: 'status' has no such flag in the running agent. Check that matriarch and the running "
+                + "matriarchd have the same version"
+        ),
     ])
     func whatTheTableDoesNotKnowIsUsage(request: ControlRequest, reason: String) throws {
         let agent = try TestAgent { server, id, _, _, _ in server.finish(id, .done) }

@@ -4,8 +4,8 @@ extension Rule {
     static let leftInVain = Rule(
         name: "left-in-vain",
         why:
-            "`matriarch quorum force` produced no leader, and the old cluster is still running. This "
-            + "member is rejoining it.",
+            "This member rejoins the old cluster, which is still running: `matriarch quorum force` "
+            + "produced no leader.",
         applies: { $0.raft.leaderLeftInVain != nil }, action: { _ in .startOver })
 
     static let awaitLeftBehind = Rule(

@@ -45,6 +45,15 @@ public struct EventRecord: Hashable, Codable, Sendable {
     public struct Phase: Hashable, Codable, Sendable {
         public var name: String
         public var milliseconds: Double
+
+        /// The name for people. A phase is recorded under the name of what ends it, and shown as what took
+        /// the time.
+        public var label: String { Self.labels[name] ?? name }
+
+        private static let labels = [
+            "drained": "draining", "stopped": "shutdown", "detected": "detection", "elected": "election",
+            "frozen": "stopping replication", "promoted": "promotion", "open": "opening for writes",
+        ]
     }
 
     public init(

@@ -41,7 +41,7 @@ extension Rule {
 
     static let dropReinit = Rule(
         name: "drop-reinit",
-        why: "`matriarch reinit` is cancelled: the source to be cloned now has another system "
+        why: "The `matriarch reinit` request is cancelled: the source now has another system "
             + "identifier than this cluster.",
         applies: { $0.followsSourceAsLeader && $0.isCloneAsked && $0.otherSystemAtSource != nil },
         action: { node in

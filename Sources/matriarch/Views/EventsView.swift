@@ -3,12 +3,6 @@ import Supervision
 
 /// Shows events and stories of `matriarch events`.
 struct EventsView {
-    /// A phase is recorded under the name of what ends it, and shown as what took the time.
-    private static let phaseLabels = [
-        "drained": "draining", "stopped": "shutdown", "detected": "detection", "elected": "election",
-        "frozen": "stopping replication", "promoted": "promotion", "open": "opening for writes",
-    ]
-
     let screen: Screen
 
     func lines(_ entry: HistoryEntry) -> [String] {
@@ -32,10 +26,7 @@ struct EventsView {
 
     private func phases(_ event: LoggedEvent, opening: String, closing: String) -> String {
         if event.phases.isEmpty { return "" }
-        let phases = event.phases.map { phase in
-            let label = Self.phaseLabels[phase.name] ?? phase.name
-            return "\(label) \(Story.length(phase.milliseconds))"
-        }
+        let phases = event.phases.map { "\($0.label) \(Story.length($0.milliseconds))" }
         return opening + phases.joined(separator: ", ") + closing
     }
 

@@ -33,7 +33,7 @@ extension RealPostgres.CertificateTests {
                 .primary(isNot: old.name), seenBy: cluster.others(than: old), within: Arena.timeout)
             try old.heal()
             try untilAllStreamByCertificate(cluster)
-            #expect(old.log().contains("event=rewind") && !old.log().contains("rewind failed"))
+            #expect(old.log().contains("event=rewind"))
             #expect(!old.log().contains("rewinding the data directory failed"))
             try trial.expectNothingLost()
         }
