@@ -130,6 +130,8 @@ struct CancelTests {
         (cancelHold.underWay, cancelHold.believedFrom) = (0, Instant(nanoseconds: 200))
         #expect(!cancelHold.isOver(after: nil))
         cancelHold.readAt = Instant(nanoseconds: 201)
+        #expect(!cancelHold.isOver(after: nil), "the cancelled statement may still be sending rows")
+        cancelHold.askedAt = Instant(nanoseconds: 201)
         #expect(cancelHold.isOver(after: nil))
         cancelHold.underWay = 1
         #expect(!cancelHold.isOver(after: nil))

@@ -177,6 +177,29 @@ struct FollowedCancelTests {
     }
 
     @Test(arguments: [false, true])
+    func aPartOfAHeaderBehindTheWarningIsHeld(isKept: Bool) throws {
+        let talk = try FollowedTalk(isKept: isKept)
+        try talk.query()
+        try talk.expectPassed(Reply.cancelledWait)
+        try talk.expectHeld(Array(Reply.commit[..<3]))
+        try talk.server.send(Array(Reply.commit[3...]))
+        try talk.proxy.route(try Backend(), epoch: 2)
+        #expect(try talk.client.receiveToEnd() == Refusal.cut.bytes)
+    }
+
+    @Test func aHoldWaitsForSessionsThatArePackedForAReexec() throws {
+        let handler = CancelHandler(loop: try EventLoop())
+        let address = try #require(SocketAddress(host: "127.0.0.1", port: 5433))
+        let hold = ReplyHold(
+            cancelHandler: handler, primary: ProxyTarget(epoch: 1, address: address), mark: 1)
+        handler.areSessionsPacked = true
+        hold.begin {}
+        #expect(handler.waitingForSessions.count == 1)
+        handler.areSessionsPacked = false
+        #expect(handler.waitingForSessions.isEmpty)
+    }
+
+    @Test(arguments: [false, true])
     func aHiddenCancelHoldsOnlyAcknowledgements(isOutcomeKnown: Bool) throws {
         let talk = try FollowedTalk()
         let asking = try talk.proxy.connect()

@@ -51,6 +51,13 @@ struct MessageFlowTests {
         #expect(risk(of: Reply.cancelledWait + Reply.row) == .cancelledWait)
     }
 
+    @Test func timeDoesNotSpendACancelWhoseBatchIsUnanswered() {
+        let late = Instant(nanoseconds: 2)
+        let hold = CancelHold(
+            epoch: 1, believedFrom: Instant(nanoseconds: 1), lastBatch: 1, readAt: late, askedAt: late)
+        #expect(!hold.isOver(after: MessageFlow()))
+    }
+
     @Test func aCountThatWasOnceTooLowSpendsNoCancel() {
         var flow = MessageFlow()
         let hold = CancelHold(epoch: 1, lastBatch: 1)

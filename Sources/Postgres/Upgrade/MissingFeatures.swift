@@ -50,8 +50,9 @@ struct MissingFeatures {
             guard let error else { return nil }
             return Finding(
                 .alarm, "libraries",
-                "\(name) can't load a library needed by functions in \(databases.joined(separator: ", ")): "
-                    + error,
+                "\(name) can't load a library needed by functions in the "
+                    + "\(databases.count == 1 ? "database" : "databases") "
+                    + "\(databases.joined(separator: ", ")): \(error)",
                 remedy: "on this member, install the \(name) package of the extension, in the extension "
                     + "version that you use now. If there is no such package, first update the "
                     + "extension to a release that supports \(name)")

@@ -46,6 +46,12 @@ final class CancelHandler: @unchecked Sendable {
     /// Holds that other proxies have asked for and not ended yet.
     var servedHolds = 0
     private(set) var replicatedAt = Instant.distantPast
+    /// This is true while the workers have given up their sessions for a re-exec.
+    var areSessionsPacked = false {
+        didSet { if !areSessionsPacked { for begin in exchange(&waitingForSessions, with: []) { begin() } } }
+    }
+    /// The holds that begin when the workers have their sessions again.
+    var waitingForSessions: [() -> Void] = []
 
     init(loop: EventLoop) { self.loop = loop }
 

@@ -8,8 +8,8 @@ struct CancelHold: Equatable {
     let epoch: UInt64
     /// Cancels whose signal may still come.
     var underWay = 0
-    /// This is set when a signal has been sent. The hold ends at the latest with the first reply that is read
-    /// after this time, because any commit that the signal reached is over by then.
+    /// This is set when a signal has been sent. Where the proxy can't count batches, the hold ends once the
+    /// client has sent a request after this time, and a reply after this time is replicated.
     var believedFrom = Instant.never
     /// The last batch that the client had begun when the last signal was sent, by `MessageFlow.answered`.
     /// Postgres discards a pending cancel whenever it reads a message, so no later batch can be affected.
@@ -17,12 +17,15 @@ struct CancelHold: Equatable {
     var lastBatch: Int? = 0
     /// When the currently held reply was read.
     var readAt = Instant.zero
+    /// When the client last sent anything. Time alone does not spend a cancel: Postgres keeps it pending
+    /// while it sends the rows of `INSERT … RETURNING` to a slow client, and only then commits.
+    var askedAt = Instant.zero
 
     /// - Parameter flow: the session's messages so far; nil if the proxy does not read them.
     func isOver(after flow: MessageFlow?) -> Bool {
         guard underWay == 0 else { return false }
-        guard let flow, !flow.isConfused, let lastBatch else { return readAt > believedFrom }
-        return flow.answered >= lastBatch || readAt > believedFrom
+        guard let flow, !flow.isConfused, let lastBatch else { return min(readAt, askedAt) > believedFrom }
+        return flow.answered >= lastBatch
     }
 }
 
@@ -67,7 +70,10 @@ extension Session {
     func cancelWithdrawn() {
         cancelHold?.underWay -= 1
         // No cancel was delivered, so the next reply ends the hold.
-        if cancelHold?.underWay == 0, cancelHold?.believedFrom == .never { cancelHold?.believedFrom = .zero }
+        if cancelHold?.underWay == 0, cancelHold?.believedFrom == .never {
+            cancelHold?.believedFrom = .zero
+            noteRequest()
+        }
         endCancelHoldIfOver()
     }
 
@@ -81,6 +87,9 @@ extension Session {
         let epoch = primary?.address == target?.address ? primary?.epoch : nil
         cancelHold = CancelHold(epoch: epoch ?? 0, believedFrom: .zero)
     }
+
+    /// Notes that the client has sent something.
+    func noteRequest() { cancelHold?.askedAt = BootClock.now() }
 
     func endCancelHoldIfOver() {
         if heldReply == nil, cancelHold?.isOver(after: followed?.flow) == true { cancelHold = nil }

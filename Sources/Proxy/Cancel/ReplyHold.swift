@@ -28,6 +28,10 @@ final class ReplyHold {
 
     /// - Parameter done: called once every session holds.
     func begin(_ done: @escaping () -> Void) {
+        // A packed session is in no worker, and would come back without the hold if the re-exec fails.
+        guard !cancelHandler.areSessionsPacked else {
+            return cancelHandler.waitingForSessions.append { self.begin(done) }
+        }
         let (workers, id, primary) = (cancelHandler.workers, id, primary)
         FanIn<Void>.run(workers.count, on: cancelHandler.loop, { workers[$0].beginHold(id, at: primary, $1) })
         { _ in

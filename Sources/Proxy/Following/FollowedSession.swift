@@ -81,7 +81,9 @@ class FollowedSession {
 
     func take(fromServer bytes: Bytes) throws(Stop) {
         let (wasLoggedIn, beginsMessage) = (flow.isLoggedIn, flow.server.isBetweenMessages)
-        let risk = read(fromServer: bytes)
+        var risk = read(fromServer: bytes)
+        // A part of the header of the message behind the warning yields no piece for `CommitWatch`.
+        if flow.commits.hasCancelledWait, !flow.server.isBetweenMessages { risk = .cancelledWait }
         if session.login != nil { session.watchLogin(Array(bytes)) }
         if !wasLoggedIn, flow.isLoggedIn { worker.cancelHandler.keys.note(self, as: flow.cancelKey) }
         try send(toClient: bytes, risk: risk, beginsMessage: beginsMessage)
@@ -168,6 +170,7 @@ class FollowedSession {
         case .bytes(let count):
             worker.traffic.toServer.add(UInt64(count), ordering: .relaxed)
             session.toClient.endStreak()
+            session.noteRequest()
             session.toServer.noteRead(of: count)
             let bytes = Bytes(rebasing: worker.buffer[..<count])
             guard let step = session.clientTLS?.decrypt(bytes) else { return try takeAndWipe(bytes) }

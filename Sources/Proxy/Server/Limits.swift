@@ -58,8 +58,7 @@ enum Limit {
     static let cancel = Duration.seconds(5)
     /// A reply that is held after a cancel must be replicated within this time, or the session is cut.
     static let replication = Duration.seconds(5)
-    /// How long after a cancel a commit may still be affected by it. A commit that takes longer is on a hung
-    /// disk.
+    /// The least time for which a session holds replies after a cancel, if the proxy can't count its batches.
     static let cancelHold = Duration.seconds(10)
     /// How long an answer to whether commits are stalled counts for the first packet inside TLS.
     static let stallAnswer = Duration.milliseconds(50)

@@ -243,6 +243,7 @@ extension ProxyServer {
     private func packAll(
         _ served: [(entrance: Entrance, worker: Worker)], _ done: @escaping (UpgradeState?) -> Void
     ) {
+        cancelHandler.areSessionsPacked = true
         FanIn<[SessionRecord]?>.run(served.count, on: loop, { served[$0].worker.pack($1) }) {
             [self] packed in
             var upgradeState = UpgradeState()
@@ -273,6 +274,7 @@ extension ProxyServer {
             }
         }
         isPacking = false
+        cancelHandler.areSessionsPacked = false
         watchListeners()
     }
 

@@ -163,6 +163,7 @@ extension Session {
         if ready.contains(.write), toClient.isBlocked { outcome = toClient.flush(to: client.fd) }
         if outcome == .goOn, ready.contains(.read), client.interest.contains(.read) {
             toClient.endStreak()
+            noteRequest()
             toServer.isHeld = gate != nil
             outcome = toServer.move(
                 from: client.fd, to: server.fd, through: worker.buffer, count: worker.traffic.toServer)

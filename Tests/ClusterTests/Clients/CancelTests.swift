@@ -167,6 +167,29 @@ extension RealPostgres {
             }
         }
 
+        @Test(
+            "Where commits wait for no standby, a commit after a cancel is acknowledged despite a stall",
+            .tags(.slow), arguments: ["terminate", "passthrough"])
+        func asynchronous(mode: String) throws {
+            try Self.withCluster(settings: ["proxy_tls": mode]) { cluster, primary in
+                try primary.order("config", "set", "synchronous_mode=off")
+                try cluster.until("commits wait for no standby", within: Arena.timeout) {
+                    try primary.value("show synchronous_standby_names") == ""
+                }
+                let walsenders = try primary.stopWalsenders()
+                defer { for process in walsenders { Processes.signal(SIGCONT, process) } }
+                let survivor =
+                    "do $$ begin perform pg_sleep(100); "
+                    + "exception when query_canceled then insert into t values (1); end $$"
+                for (endpoint, other) in zip(cluster.entrances, cluster.entrances.reversed()) {
+                    let told = try Self.newest.cancel(
+                        survivor, waitingFor: "PgSleep", at: endpoint, through: other)
+                    #expect(told == "done")
+                }
+                #expect(try primary.value("select count(*) from t") == "3")
+            }
+        }
+
         /// Three nodes with TLS, whose commits wait for a standby as long as it takes.
         ///
         /// - Parameter previous: the programs of the first node, if they are not the present ones.

@@ -184,7 +184,7 @@ extension RealPostgres {
             defer { for process in walsenders { Processes.signal(SIGCONT, process) } }
             let told = try CancellingClient(manner: "").cancel(
                 "insert into t values (1)", waitingFor: "SyncRep", at: node.entrance, through: other.entrance)
-            #expect(told == "closed")
+            #expect(told == "error 57P01")
             let waits =
                 "select count(*) from pg_stat_activity where wait_event = 'SyncRep' and query ~ 'into t '"
             #expect(throws: SessionError.self) {

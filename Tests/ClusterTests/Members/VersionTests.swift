@@ -25,6 +25,8 @@ extension RealPostgres {
                 let upgrade = Upgrade(cluster: cluster, trial: trial)
                 for node in cluster.nodes { try upgrade.untilAllSee(node, run: old) }
                 try upgrade.roll(from: old, to: new)
+                let settings = try cluster.nodes[0].order("config", "show").output
+                #expect(settings.contains(#/proxy_tls\W+passthrough/#), "\(settings)")
                 try upgrade.roll(from: new, to: old)
             }
         }
