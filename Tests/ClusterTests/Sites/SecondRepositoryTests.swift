@@ -29,7 +29,7 @@ extension RealPostgres {
                 "backup", "create", "--type", "diff", within: .seconds(240))
             #expect(made.output.contains("In the second repository, the backup's label is"))
             #expect(try stage.everythingTold().first { $0.contains(S3Server.secret) } == nil)
-            try stage.refused(["--second-repository", cluster.repository], "already")
+            try stage.refused(["--second-repository", cluster.repository], "different locations")
             try stage.configure(["--second-repository", "off"])
             server.stop()
             try stage.untilArchived(try stage.writeSegment())
