@@ -25,7 +25,13 @@ extension RealPostgres {
                     try cluster.nodes[0].command("alarms").output.contains("the machine at \(clone.address),")
                         && clone.command("explain").output.contains("this machine is a copy")
                 }
-                #expect((try? clone.value("select 1")) == nil)
+                // A start as a standby may be under way when the clone learns that it is one. The agent kills
+                // that server as soon as it runs.
+                try cluster.until("the clone runs no Postgres", within: Arena.timeout) {
+                    let isStandby = try? clone.value("select pg_is_in_recovery()")
+                    #expect(isStandby != "f")
+                    return isStandby == nil
+                }
             }
         }
 
