@@ -1,18 +1,24 @@
 import Consensus
 
-/// How far this node has got with the others that bootstrap a new cluster (protocol: Bootstrap).
+/// This node's progress in agreeing with the other founders on a new cluster (protocol: Bootstrap). The
+/// founders are the nodes that bootstrap the cluster together. One founder proposes the cluster's initial
+/// members and settings, and all other founders must agree.
 struct Bootstrap: Sendable {
-    /// How long a bootstrap message stays valid.
+    /// How long a founder's announcement, or an answer from an existing cluster, is taken into account after
+    /// it was received.
     static let messageLifetime = Duration.seconds(5)
     private static let founderLimit = 64
 
-    /// The one proposal that this node has agreed to. It is in the state file, and is never replaced.
+    /// The proposal for a new cluster to which this node has agreed, or nil if it has not agreed to any. The
+    /// proposal is saved in the state file and is never replaced, so that the node can't help to create two
+    /// clusters.
     private(set) var grant: BootstrapProposal?
-    /// When the proposer of `grant` last asked for it.
+    /// The time when this node last received a proposal from the founder that made it. Until then, this is
+    /// the time when the agent started.
     private(set) var proposerHeardAt: Instant
-    /// The founders that are known to have agreed to `grant`.
+    /// The founders that are known to have agreed to the same proposal as this node (`grant`).
     private var agreed: [MemberID] = []
-    /// Sorted by member.
+    /// The latest announcement from each other founder and the time when it arrived, sorted by member name.
     private var hellos: [(hello: FounderHello, at: Instant)] = []
 
     init(grant: BootstrapProposal?, now: Instant) {
@@ -20,7 +26,9 @@ struct Bootstrap: Sendable {
         proposerHeardAt = now
     }
 
-    /// The other nodes without data that expect the same number of founders, and the same kind of cluster.
+    /// Returns the other nodes that can bootstrap a cluster with this node. Each has no data, runs a recent
+    /// enough agent, and expects `count` founders. Each also has `standby_source` set if `withSource` is
+    /// true, and not set otherwise.
     func blankFounders(expecting count: Int, withSource: Bool) -> [Member] {
         hellos.map(\.hello).filter {
             $0.isBlank && $0.knowsSecurity == true && $0.expected == count
@@ -28,6 +36,8 @@ struct Bootstrap: Sendable {
         }.map(\.member)
     }
 
+    /// Returns whether any other founder disagrees with this node about creating a standby cluster.
+    /// `withSource` says whether this node has `standby_source` set.
     func isDivided(withSource: Bool) -> Bool { hellos.contains { $0.hello.hasSource ?? false != withSource } }
 
     func hasAgreed(_ member: MemberID) -> Bool { agreed.contains(member) }

@@ -1,6 +1,8 @@
 import Consensus
 
-// How nodes without data agree on the first document of a new cluster.
+// This file implements how nodes without data agree on the first cluster document (the shared state that Raft
+// replicates) of a new cluster. These nodes are called founders. One founder proposes the document, and the
+// cluster exists once every founder has saved its agreement, called a grant, on disk.
 
 extension Node {
     private var isBlank: Bool {
@@ -8,11 +10,13 @@ extension Node {
             && postgres.report.map { $0.state == .absent } ?? false
     }
 
-    /// Whether this node is in the primary region. A cluster is bootstrapped there; other nodes only join.
+    /// Whether this node is in the primary region. Only nodes in that region bootstrap a cluster, and nodes
+    /// in other regions join it afterwards.
     var isAtHome: Bool { settings.member.region == settings.primaryRegion }
 
-    /// A member of a cluster has just answered. Founders that lost their disks must not bootstrap a second
-    /// cluster beside it.
+    /// Whether a member of an existing cluster has recently answered this node. The node must not bootstrap
+    /// while this is true. Otherwise founders that lost their disks would create a second cluster beside the
+    /// existing one.
     private var isBesideCluster: Bool {
         joining.answeredAt.map { now - $0 <= Bootstrap.messageLifetime } ?? false
     }
@@ -26,8 +30,8 @@ extension Node {
         }
         bootstrap.forgetSilentFounders(at: now)
         if let grant = bootstrap.grant {
-            // A proposer that stays silent after this node agreed may be dead. Any founder that has the
-            // proposal on disk can complete the bootstrap.
+            // This node has agreed to a proposal. If the node that made the proposal stays silent, it may
+            // have failed. Any founder that has the proposal on disk can then complete the bootstrap.
             let isMine = grant.proposer == me
             if isMine || now - bootstrap.proposerHeardAt >= Node.proposerTimeout { pressProposal(grant) }
             return
@@ -37,11 +41,12 @@ extension Node {
         if founders.count == expected, proposer(of: founders) == me { propose(founders) }
     }
 
-    /// The nodes that would bootstrap the cluster now. All are of one region; those that may lead come first,
-    /// then by name.
+    /// Returns up to `expected` nodes that would bootstrap the cluster now, all from one region. Nodes that
+    /// may become the primary come first, and each group is sorted by name.
     ///
-    /// Where the primary region is not set, several regions may have enough founders. The region with the
-    /// first member name bootstraps, and the others join.
+    /// If `primary_region` is not set, several regions may have enough founders. Of those regions, the one
+    /// with the alphabetically first member name bootstraps the cluster, and the nodes of the other regions
+    /// join it.
     private func foundersKnown(_ expected: Int) -> [Member] {
         let others = bootstrap.blankFounders(expecting: expected, withSource: settings.source != nil)
         let known = ([ownRecord] + others).sorted { $0.id < $1.id }
@@ -51,21 +56,23 @@ extension Node {
         return Array((there.filter { !$0.neverLeads } + there.filter(\.neverLeads)).prefix(expected))
     }
 
-    /// The first founder, which always gets a vote; nil when no founder may lead. A single founder leads
-    /// whatever its tags say.
+    /// Returns the founder that must propose the new cluster. That is the first of `founders`, which always
+    /// becomes a voter. Returns nil if no founder may become the primary. The only founder of a one-node
+    /// cluster may become the primary regardless of its tags, if it is a data node.
     private func proposer(of founders: [Member]) -> MemberID? {
         guard let first = founders.first else { return nil }
         let leads = founders.count == 1 ? first.kind == .data : !first.neverLeads
         return leads ? first.id : nil
     }
 
-    /// Long enough for slower founders to be heard, so that all nodes count the same founders.
+    /// How long this node waits after its start before it proposes a cluster. The wait lets slower founders
+    /// announce themselves, so that all nodes choose the same founders.
     private var settlingTime: Duration { settings.seeds.isEmpty ? .zero : .seconds(1) }
 
     private mutating func propose(_ founders: [Member]) {
         let members = founders.sorted { $0.id < $1.id }
-        // An even set of voters tolerates no more failures than the next smaller odd set, and has one more
-        // member that can fail.
+        // With an even number of founders, the last founder gets no vote. An even number of voters tolerates
+        // no more failures than the next smaller odd number, and has one more voter that can fail.
         let voters = founders.count.isMultiple(of: 2) ? founders.dropLast() : founders[...]
         var document = ClusterDocument(
             clusterID: settings.clusterName + "-" + instance, clusterName: settings.clusterName,
@@ -75,7 +82,8 @@ extension Node {
             credentials: settings.credentials,
             synchronousMode: settings.initial.mode ?? .off)
         document = document.changing(settings.initial, by: settings)
-        // No member has anything else in force, so there are no stages to go through.
+        // A running cluster turns TLS on in stages. A new cluster can start at the final stage, because no
+        // member is running with other TLS settings yet.
         var security = document.security ?? Security(key: settings.freshKey)
         (security.revision, security.tls) = (1, security.wantsTLS ? .required : .off)
         (security.access, security.isolatesApplications) = (settings.adoptedAccess, true)
@@ -94,17 +102,20 @@ extension Node {
         pressProposal(proposal)
     }
 
-    /// How long the other founders wait for a silent proposer before they complete its proposal.
+    /// How long the other founders wait for a message from the proposing founder before they complete its
+    /// proposal themselves.
     private static let proposerTimeout: Duration = .seconds(3)
 
-    /// The founders whose agreement is not known. The proposer had its own agreement on disk before it sent
-    /// the proposal.
+    /// Returns the other founders that are not yet known to have agreed to `proposal`. The founder that made
+    /// the proposal is never included, because it saved its own agreement on disk before it sent the
+    /// proposal.
     private func missingGrants(_ proposal: BootstrapProposal) -> [MemberID] {
         proposal.founders.filter { $0 != me && $0 != proposal.proposer && !bootstrap.hasAgreed($0) }
     }
 
-    /// Asks the founders that have not agreed yet. Installs the document once all have agreed and this node's
-    /// agreement is on disk.
+    /// Sends `proposal` to the peers if any founder has not agreed to it yet. Once all founders have agreed
+    /// and this node's own agreement is on disk, creates the cluster by installing the proposed cluster
+    /// document.
     private mutating func pressProposal(_ proposal: BootstrapProposal) {
         let missing = missingGrants(proposal)
         if !missing.isEmpty {
@@ -129,7 +140,9 @@ extension Node {
         bootstrap.heard(hello, at: now)
     }
 
-    /// A node agrees to one proposal only, ever: the first that lists this node as a founder.
+    /// Handles a founder's proposal for a new cluster, and replies if this node agrees. A node only ever
+    /// agrees to one proposal, the first acceptable one that lists the node as a founder, so that it can't
+    /// help to create two clusters.
     mutating func takeProposal(_ proposal: BootstrapProposal, from sender: Sender, on channel: Channel?) {
         guard proposal.document.clusterName == settings.clusterName,
             proposal.document.instance(of: me) == instance,

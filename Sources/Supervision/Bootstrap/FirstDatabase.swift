@@ -1,6 +1,8 @@
 import Consensus
 
-// How the first leader of a new cluster runs initdb, or adopts existing data.
+// This file has the rules by which the leader of a new cluster creates the first data directory, either by
+// running initdb or by adopting existing data. Each attempt is identified by the leader's Raft term, which is
+// also written to a marker in the data directory.
 
 extension Rule {
     static let noCluster = Rule(
@@ -61,7 +63,7 @@ extension Rule {
         action: { node in
             guard var document = node.document else { return .wait(nil) }
             document.systemIdentifier = node.postgres.report?.systemIdentifier
-            // The timeline is greater than 1 when the cluster adopts existing data.
+            // The first timeline is 1 after initdb, but can be higher when the cluster adopts existing data.
             let timeline = node.postgres.report?.settled?.timeline ?? 1
             let past = node.postgres.report?.adoptedHistory ?? []
             document.beginHistory(on: timeline, after: past, by: node.me, node.raft.term)
@@ -108,20 +110,23 @@ extension Rule {
 }
 
 extension Node {
-    /// This member leads, and its bootstrap attempt is committed and unfinished.
+    /// Whether this member is the Raft leader and must create the cluster's first data directory: its
+    /// bootstrap attempt for the current term is committed, and the cluster has no system identifier yet.
     var isBootstrapLeader: Bool {
         guard isLeader, let document, document.systemIdentifier == nil else { return false }
         return document.founding == BootstrapAttempt(attempt: raft.term, member: me)
     }
 
-    /// The data directory holds what an earlier, unfinished bootstrap attempt of this member left.
+    /// Whether the data directory was left by an unfinished bootstrap attempt that this member made in an
+    /// earlier Raft term.
     var hasForeignAttempt: Bool {
         guard let marker = postgres.report?.foundingMarker, postgres.state == .stopped else { return false }
         return marker != raft.term
     }
 
-    /// The data directory comes from this member's own bootstrap attempt, as the state file and the marker
-    /// both say, and another attempt made the cluster's database.
+    /// Whether the data directory is left over from this member's abandoned bootstrap attempt, while a
+    /// different attempt created the cluster's database. The agent replaces a leftover directory, so both its
+    /// state file and the marker in the data directory must name the abandoned attempt.
     var isBootstrapLeftover: Bool {
         guard !isAlive, foreignSystem != nil, let marker = postgres.report?.foundingMarker else {
             return false

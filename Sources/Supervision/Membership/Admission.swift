@@ -1,6 +1,8 @@
 import Consensus
 
-// The leader's side of joining: it admits or refuses nodes, and updates members' records.
+// This file has the leader's side of joining a cluster. The leader admits or refuses nodes, and updates the
+// members' records in the cluster document (the shared state that Raft replicates). The joining node's side
+// is in JoinRequests.swift.
 
 extension Rule {
     static let admit = primaryChange(
@@ -44,14 +46,16 @@ extension Node {
         redirect(on: channel, refusal: refusal)
     }
 
-    /// Requests to join, or to correct a record, that this leader has yet to put into the document.
+    /// The requests to join, or to correct a member's record, that this leader has accepted but not yet
+    /// committed to the cluster document. Empty if this node is not the leader.
     var pendingJoins: [JoinRequest] { leadership?.roll.pendingJoins ?? [] }
 
     private func refusalToJoin(
         _ request: JoinRequest, from sender: Sender, _ document: ClusterDocument
     ) -> String? {
         let joining = request.member
-        // A member stays a member whatever was done to its data, and its address must still be kept current.
+        // Only a new node is refused for having another system identifier. An existing member stays a member
+        // even if its data directory was replaced, and must still be able to update its address.
         if let system = request.systemIdentifier, let known = document.systemIdentifier, system != known,
             document.instance(of: joining.id) != joining.instance,
             document.upgrade?.systems.contains(system) != true
@@ -59,7 +63,9 @@ extension Node {
             return "its data directory belongs to another system (identifier \(system), but the cluster's "
                 + "is \(known)): move that directory away, or point data_directory elsewhere"
         }
-        // After a major upgrade a clone changes the programs, and a running agent names those of its start.
+        // The check of the major version is relaxed once the cluster has a major upgrade on record. A running
+        // agent still reports the version that it started with, so an existing member is not checked. A new
+        // node may have the old or the new version, because cloning switches the node to the right binaries.
         let isKnown = document.instance(of: joining.id) == joining.instance
         if let theirs = request.postgresMajor,
             let ours = document.upgrade?.currentPrograms.major ?? settings.postgresMajor, theirs != ours,
@@ -97,10 +103,12 @@ extension Node {
             + "member remove \(known.id)`"
     }
 
-    /// The most members of a cluster. Postgres is started with slots and walsenders for this many.
+    /// The maximum number of members in a cluster. Postgres is started with enough replication slots and
+    /// walsenders for this number of members.
     public static let memberLimit = 64
 
-    /// Why the cluster has no room for the node. Nodes that asked earlier and still wait count as members.
+    /// Returns the reason why the cluster has no capacity for the joining node, or nil if there is room.
+    /// Nodes that asked earlier and are still waiting to be admitted count as members.
     private func lackOfRoom(for joining: Member, _ document: ClusterDocument) -> String? {
         let waiting = pendingJoins.map(\.member).filter { document.member($0.id) == nil }
         if waiting.contains(where: { $0.id == joining.id }) { return nil }
@@ -117,7 +125,8 @@ extension Node {
             + "run `matriarch restart --rolling`"
     }
 
-    /// Why a member's record may not be changed to `described` now; nil when it may.
+    /// Returns the reason why a member's record must not be changed to `described` now, or nil if the change
+    /// is allowed.
     func refusalToChange(_ described: Member, of sender: Sender) -> String? {
         guard let document, let known = document.member(described.id) else { return "it is not a member" }
         if known.kindName != described.kindName {
@@ -143,6 +152,8 @@ extension Node {
         return nil
     }
 
+    /// Answers a join request with the leader's address, if that is known, and with the reason for a refusal,
+    /// if there is one.
     mutating func redirect(on channel: Channel?, refusal: String?) {
         guard let channel else { return }
         let leader = raft.leader.flatMap { document?.member($0) }
@@ -159,7 +170,9 @@ extension Node {
         }?.member
     }
 
-    /// The new record of a member that describes itself differently than the document does.
+    /// The updated record of the next member whose own settings, such as its address, region or tags, differ
+    /// from its record in the cluster document. Nil if no record needs an update, or while another change is
+    /// in progress.
     var nextDescription: Member? {
         guard isClusterSettled, let document else { return nil }
         if let mine = myRecord, !mine.isDescribed(by: ownRecord),

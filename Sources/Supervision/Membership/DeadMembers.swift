@@ -1,5 +1,7 @@
 import Consensus
 
+/// The rule by which the leader automatically removes dead members. A member is dead when it has been
+/// unreachable for as long as the setting `dead_member_removal` specifies.
 extension Rule {
     static let removeDead = Rule(
         name: "remove-dead",
@@ -12,11 +14,13 @@ extension Rule {
 }
 
 extension Node {
-    /// An automatic removal never leaves fewer voters that may lead than this.
+    /// The minimum number of reachable, promotable voters that must remain after a dead voter is removed
+    /// automatically. With fewer, no failover would be possible.
     private static let fewestAbleToLead = 2
 
-    /// The next member to remove: it has been silent for `dead_member_removal`, and the others can do without
-    /// it.
+    /// The next member to remove automatically: one that has been unreachable for `dead_member_removal`, and
+    /// that the remaining voters can safely do without. Nil if there is no such member, or while the cluster
+    /// is paused or another change is in progress.
     var nextDead: MemberID? {
         guard settings.deadMemberRemoval != nil, isClusterSettled, !isPaused, let document,
             !document.members.contains(where: \.isLeaving)
@@ -24,9 +28,9 @@ extension Node {
         return deadMembers.first { reasonToKeep($0, document) == nil }
     }
 
-    /// The members that this leader has not heard for `dead_member_removal`. The silence counts at the
-    /// earliest from the start of this leadership or from the member's admission, because a leader that was
-    /// just elected, or was suspended, has not been listening.
+    /// The members from which this leader has received no message for `dead_member_removal`. The time counts
+    /// from the start of this leadership or from the member's admission at the earliest. A leader that was
+    /// just elected, or was suspended, has not been listening, and could otherwise remove a healthy member.
     var deadMembers: [MemberID] {
         guard let limit = settings.deadMemberRemoval, let leadership, let document else { return [] }
         return document.members.map(\.id).filter { member in
@@ -37,7 +41,8 @@ extension Node {
         }
     }
 
-    /// Why a dead member stays; nil when it can be removed. A member without a vote always can.
+    /// Returns the reason why a dead member must not be removed, or nil if the member can be removed. A
+    /// non-voter can always be removed.
     private func reasonToKeep(_ member: MemberID, _ document: ClusterDocument) -> String? {
         guard document.voters.contains(member) else { return nil }
         let next = document.changing(member) { $0.isLeaving = true }
@@ -52,7 +57,8 @@ extension Node {
                 + "promotable" : nil
     }
 
-    /// Says once in a term why a dead member is not removed.
+    /// Records a warning event for each newly dead member that can't be removed, with the reason. The warning
+    /// is not repeated while the member stays dead and this leader's term lasts.
     mutating func tellKeptDead() {
         guard settings.deadMemberRemoval != nil, maintainsCluster, let document else { return }
         let dead = deadMembers

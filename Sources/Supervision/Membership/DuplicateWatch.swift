@@ -1,12 +1,15 @@
 public import Consensus
 
-/// What the links say about the place of a message's sender (protocol: Duplicate machines).
+/// What the network layer knows about where the sender of a message runs. The agent uses this information to
+/// distinguish a member from a duplicate of its machine, such as a cloned VM (protocol: Duplicate machines).
 public struct LinkOrigin: Sendable {
-    /// The address that the sender calls its own; nil when it has named none.
+    /// The address that the sender advertises as its own. Nil if the sender has not advertised an address.
     public var declared: PeerAddress?
-    /// The host that its connection comes from; nil on a link that this node opened.
+    /// The remote host from which the sender connected to this node. Nil if this node opened the connection.
     public var host: String?
-    /// The links that this node has opened to agents with the sender's name and instance.
+    /// The connections that this node has opened to agents with the sender's member name and state directory
+    /// identifier. Each entry has the address that was dialled, and the nonce that identifies the agent
+    /// process that answered.
     public var links: [(address: PeerAddress, agent: BootNonce)] = []
 
     public init(declared: PeerAddress? = nil, host: String? = nil) {
@@ -14,44 +17,57 @@ public struct LinkOrigin: Sendable {
     }
 }
 
-/// Tells an agent that another one with its name and instance answers at the address on record. It rides on
-/// a `news` message, where release 0.5 ignores it.
+/// A notice that tells an agent that its machine is a duplicate: another agent with the same member name and
+/// state directory identifier answers at the member's recorded address. The notice is an optional field of a
+/// `news` message, so agents of Matriarch 0.5 ignore it.
 public struct DuplicateVerdict: Hashable, Codable, Sendable {
-    /// The agent that is meant.
+    /// The nonce that identifies the agent process that was found to be the duplicate.
     public var nonce: BootNonce
+    /// The member's recorded address, at which the original machine answers.
     public var original: PeerAddress
 }
 
-/// Which agent was last heard at each member's address on record, and which others use a member's name.
+/// The state for detecting duplicates of members' machines, such as cloned VMs. It tracks which agent process
+/// was last heard at each member's recorded address (the address in the cluster's shared state), and which
+/// other agent processes use that member's name.
 struct DuplicateWatch: Sendable {
-    /// An agent that was heard while another one with its name held the link to the address on record.
+    /// An agent that may be a duplicate: it sent a message under a member's name while this node was
+    /// connected to a different agent process at that member's recorded address.
     struct Suspect: Sendable {
         let sender: Sender
         let address: String
         let since: Instant
         var lastHeard: Instant
-        /// The other agent has spoken since, so it was not this one's predecessor behind a stale link.
+        /// Whether two agents are known to run under the member's name, for example because the agent at the
+        /// recorded address sent a message well after the suspect's first message. Until then, the suspect
+        /// may just be the restarted member, and the connection to its previous process may be stale.
         var isConfirmed: Bool
         var answeredAt: Instant?
     }
 
     private static let limit = 32
-    /// Messages that an ended agent sent last have been read by then.
+    /// The time within which the last messages of an agent that has exited are assumed to be read. Only a
+    /// later message proves that the agent is still running.
     private static let overlap = Duration.seconds(1)
     private static let answerInterval = Duration.milliseconds(250)
 
     private(set) var suspects: [Suspect] = []
+    /// For each member, the agent process that was last heard at the member's recorded address, and the time
+    /// of its last message.
     private var residents: [MemberID: (agent: BootNonce, heardAt: Instant)] = [:]
-    /// Set when this machine is itself a duplicate: the address at which its original has answered.
+    /// The address at which the original machine answered, if this machine is itself a duplicate. Nil
+    /// otherwise.
     private(set) var original: PeerAddress?
-    /// When that original was last known to answer.
+    /// The time when the original of this duplicate machine was last known to answer. Nil if that has not
+    /// happened since this agent started.
     private(set) var originalSeenAt: Instant?
 
     init(original: PeerAddress?) { self.original = original }
 
     func isConfirmed(_ sender: Sender) -> Bool { suspects.contains { $0.sender == sender && $0.isConfirmed } }
 
-    /// When an agent of this member was last heard at the address on record.
+    /// Returns the time when an agent of `member` was last heard at the member's recorded address, or nil if
+    /// no agent has been heard at that address.
     func lastAtHome(_ member: MemberID) -> Instant? { residents[member]?.heardAt }
 
     mutating func heardAtHome(_ sender: Sender, at now: Instant) {
@@ -63,14 +79,20 @@ struct DuplicateWatch: Sendable {
         if !suspects.isEmpty { suspects.removeAll { $0.sender == sender } }
     }
 
-    /// - Parameter resident: the other agent, which holds the link to the address on record.
+    /// Records a message from an agent that is suspected to be a duplicate. Confirms the suspicion if
+    /// `resident` was heard more than `overlap` after the suspect's first message.
+    ///
+    /// - Parameter resident: the agent process to which this node is connected at the member's recorded
+    ///   address.
     mutating func heard(_ sender: Sender, from address: String, beside resident: BootNonce, at now: Instant) {
         let index = place(of: sender, from: address, at: now)
         guard let known = residents[sender.member], known.agent == resident else { return }
         if known.heardAt > suspects[index].since + Self.overlap { suspects[index].isConfirmed = true }
     }
 
-    /// Two copies turn each other away. Without a pause between answers they would do so without end.
+    /// Returns whether a reply to the suspected duplicate `sender` is due, and if so records the time of the
+    /// reply. The replies are rate-limited, because two duplicates that reject each other's messages would
+    /// otherwise reply to each other in an endless loop.
     mutating func takeTurnToAnswer(_ sender: Sender, at now: Instant) -> Bool {
         guard let index = suspects.firstIndex(where: { $0.sender == sender }),
             suspects[index].answeredAt.map({ now - $0 >= Self.answerInterval }) ?? true
@@ -79,7 +101,9 @@ struct DuplicateWatch: Sendable {
         return true
     }
 
-    /// An agent with this node's own name and instance has connected, so two of them run.
+    /// Records that this node is connected to another agent with this node's own member name and state
+    /// directory identifier. That proves that two such agents are running, so `sender` is a confirmed
+    /// duplicate at once.
     mutating func metNamesake(_ sender: Sender, from address: String, at now: Instant) {
         let index = place(of: sender, from: address, at: now)
         suspects[index].isConfirmed = true
@@ -103,6 +127,7 @@ struct DuplicateWatch: Sendable {
 }
 
 extension PeerAddress {
-    /// Whether both name one host and port, whoever is expected there.
+    /// Returns whether both addresses have the same host and port, regardless of which member each address
+    /// belongs to.
     func isSamePlace(as other: PeerAddress) -> Bool { port == other.port && host == other.host }
 }

@@ -1,8 +1,10 @@
 public import Consensus
 
-// A clone of a virtual machine has its original's name, instance and secret. The agent that answers at the
-// address on record is the member, and nothing that another one says reaches the rules
-// (protocol: Duplicate machines).
+// This file detects and isolates duplicate machines (protocol: Duplicate machines). A clone of a virtual
+// machine has the same member name, state directory identifier (`instance`) and cluster secret as its
+// original. The agent that answers at the member's recorded address, which is the address in the cluster's
+// shared state, counts as the member. Messages from any other agent with that identity are dropped before
+// they can influence a decision.
 
 extension Rule {
     static let duplicateMachine = Rule(
@@ -21,13 +23,16 @@ extension Rule {
 }
 
 extension Node {
-    /// Where the sender of a message is.
+    /// Where the sender of a message runs, compared with the address that the cluster has recorded for that
+    /// member.
     enum Whereabouts {
-        /// At its address on record, or not a member.
+        /// The sender runs at the member's recorded address, or is not a member at all.
         case home
-        /// At another address, and nothing has answered at the one on record for a while.
+        /// The sender runs at another address, and no agent has recently answered at the member's recorded
+        /// address. The member is assumed to have moved.
         case moved
-        /// Not the agent that answers at the address on record, as far as is known now.
+        /// The sender may be a duplicate: as far as this node knows, the sender is not the agent that answers
+        /// at the member's recorded address.
         case doubtful
     }
 
@@ -40,18 +45,25 @@ extension Node {
         + ". Matriarch takes this machine for the copy. If you know that it is really the original, it "
         + "may have commits that the other machine lacks. In that case, switch off the other machine "
         + "instead. Then run `matriarch quorum force` on this one"
-    /// The links to the addresses on record are open by then, and a copy has found its original.
+    /// Two periods that begin when the agent starts. Within `dialTime`, the agent is expected to have
+    /// connected to the members' recorded addresses. Within `searchTime`, a duplicate machine is expected to
+    /// have found its original.
     private static let (dialTime, searchTime) = (Duration.seconds(2), Duration.seconds(10))
-    /// A refused machine speaks at least every five seconds, so its alarm ends this long after its last word.
+    /// How long the alarm about a duplicate machine lasts after that machine's last message. A running
+    /// duplicate sends a message at least every five seconds, which keeps the alarm active.
     private static let alarmTime = Duration.seconds(20)
 
-    /// This member takes no part in elections, and believes no message.
+    /// Whether this member is excluded from the cluster, because it is a duplicate machine or its state file
+    /// was rolled back to an older version. An excluded member takes no part in elections, and trusts no
+    /// message from its peers.
     var isExcluded: Bool { rollback.isRolledBack || duplicates.original != nil }
 
-    /// A member must have been silent at its address on record for so long before it is heard at another.
+    /// How long a member must have been silent at its recorded address before its messages from another
+    /// address are accepted.
     var silenceBeforeMove: Duration { max(raft.timings.lease, Node.dialTime) }
 
-    /// The address that this member had on record when the agent started, if it runs at another.
+    /// The address that the cluster had recorded for this member when the agent started. Nil if the agent
+    /// runs at that address, or if this node was not a member then.
     var formerAddress: PeerAddress? {
         addressAtStart.flatMap { $0.isSamePlace(as: settings.member.peerAddress) ? nil : $0 }
     }
@@ -59,6 +71,8 @@ extension Node {
     var isSoleVoter: Bool { document?.voters.all == [me] }
     private var hearsAnotherMember: Bool { peers.reports.contains { isReachable($0.member) } }
 
+    /// Returns the agent process to which this node is connected at the recorded address of the sender's
+    /// member, or nil if there is no such connection.
     private func resident(for sender: Sender, _ origin: LinkOrigin) -> BootNonce? {
         guard !origin.links.isEmpty, let recorded = document?.member(sender.member)?.peerAddress else {
             return nil
@@ -81,12 +95,16 @@ extension Node {
         return isSilent != false && now - startedAt >= Node.dialTime ? .moved : .doubtful
     }
 
-    /// Whether the daemon may answer a request of this peer that does not pass through the node.
+    /// Returns whether the sender is accepted as the member that it claims to be, and is not a suspected
+    /// duplicate. The daemon checks this for the peer requests and replies that it handles without passing
+    /// them to `Node`.
     public func isMemberItself(_ sender: Sender, _ origin: LinkOrigin) -> Bool {
         whereabouts(of: sender, origin) != .doubtful
     }
 
-    /// A refused agent is heard again once an operator has forced a quorum there, and no other agent leads.
+    /// Stops treating the sender as a duplicate if its message shows that an operator has run `matriarch
+    /// quorum force` on the sender's side. This applies only while this node has no leader, and is not
+    /// connected to an agent at the member's recorded address.
     mutating func pardonIfForced(_ envelope: Envelope, from sender: Sender, _ origin: LinkOrigin) {
         guard case .consensus(let message) = envelope.body, raft.isOutdated(by: message), isForsaken,
             resident(for: sender, origin) == nil
@@ -94,14 +112,16 @@ extension Node {
         duplicates.forget(sender)
     }
 
-    /// Drops a message of an agent that is not the member. A confirmed duplicate is told so.
+    /// Handles a dropped message from a suspected duplicate by recording the suspicion. If the sender is
+    /// confirmed to be a duplicate, replies with a `DuplicateVerdict` that tells the sender so.
     mutating func turnAway(_ sender: Sender, _ origin: LinkOrigin, on channel: Channel?) {
         guard let resident = resident(for: sender, origin), resident != sender.nonce,
             let recorded = document?.member(sender.member)?.peerAddress
         else { return }
         duplicates.heard(sender, from: address(of: origin, besides: recorded), beside: resident, at: now)
         guard duplicates.takeTurnToAnswer(sender, at: now) else { return }
-        // If the member's machine has only rebooted, this message makes the stale link to it close.
+        // The sender may just be the member after a reboot, while this node still has a stale connection to
+        // the previous agent process. Sending a message on that connection makes a stale connection close.
         guard duplicates.isConfirmed(sender) else { return send(.news, to: .member(sender.member)) }
         guard let channel else { return }
         var envelope = Envelope(cluster: clusterID, body: .news)
@@ -109,7 +129,9 @@ extension Node {
         emit(.send(envelope, to: .channel(channel)))
     }
 
-    /// A copy whose `node_address` is a name declares its original's address.
+    /// Returns the address of a duplicate machine, as text for an alarm. A duplicate whose `node_address` is
+    /// a host name advertises its original's address, so in that case the remote host of the connection is
+    /// returned instead.
     private func address(of origin: LinkOrigin, besides recorded: PeerAddress) -> String {
         guard let declared = origin.declared, !declared.isSamePlace(as: recorded) else {
             return origin.host ?? "an unknown address"
@@ -120,21 +142,30 @@ extension Node {
 
     // MARK: finding out that this machine is the copy
 
-    /// The agent dials its own address on record, where it should find itself or nobody.
+    /// The address that this agent dials to find out whether another machine has its identity: its own
+    /// current or former recorded address. Normally either this agent itself answers at that address, or no
+    /// agent does. Nil if no address needs to be checked.
     var addressToSearch: PeerAddress? {
         (addressOfOriginal ?? abandonedAddress).map { PeerAddress(member: nil, host: $0.host, port: $0.port) }
     }
 
-    /// If an agent with this one's name answers there, this machine is the copy.
+    /// The address at which the original would run if this machine were a duplicate. If another agent with
+    /// this member's identity answers at that address, this machine is the duplicate. Nil if no address needs
+    /// to be checked.
     private var addressOfOriginal: PeerAddress? {
         if let original = duplicates.original { return original }
-        // Members that have accepted a sole voter's move would not find their way back to the original.
+        // If this member is the only voter and other members already follow it at its new address, it must
+        // not give way to a machine at the old address. Those members would not reconnect to the old address.
         let isAccepted = formerAddress != nil && !hasMoved && isSoleVoter && hearsAnotherMember
         if now - startedAt < Node.searchTime, !isAccepted { return addressAtStart }
         return hasMoved ? myRecord?.peerAddress : nil
     }
 
-    /// The old machine may be booted after the move. Either machine may have writes then, so neither yields.
+    /// This member's previous address, if the member has moved and no member is recorded at that address any
+    /// more. Nil otherwise.
+    ///
+    /// The old machine may be booted after the move. Both machines may then have accepted writes, so an alarm
+    /// is raised but neither machine stops.
     private var abandonedAddress: PeerAddress? {
         guard let former = formerAddress,
             document?.members.contains(where: { $0.peerAddress.isSamePlace(as: former) }) == false
@@ -142,7 +173,12 @@ extension Node {
         return former
     }
 
-    /// - Parameter dialled: nil when the other agent has opened the connection.
+    /// Handles a connection with another agent that has this member's name and state directory identifier. If
+    /// that agent answered at the address where the original is expected, this machine excludes itself as the
+    /// duplicate. Otherwise the other agent may be recorded as the duplicate.
+    ///
+    /// - Parameter dialled: the address that this agent dialled, or nil if the other agent opened the
+    ///   connection.
     mutating func metNamesake(_ agent: BootNonce, _ origin: LinkOrigin, dialled: PeerAddress?) {
         if let dialled, addressOfOriginal?.isSamePlace(as: dialled) == true {
             return refuseOwnMachine(for: dialled)
@@ -152,9 +188,14 @@ extension Node {
         duplicates.metNamesake(Sender(member: me, instance: instance, nonce: agent), from: address, at: now)
     }
 
-    /// The verdict counts when it names the address that this member has on record too: a peer with an older
-    /// document can't tell a move from a copy. A sole voter records any address by itself, so the verdict
-    /// also counts if no member follows it. An open primary gives its members time to connect first.
+    /// Handles a peer's notice that this machine is a duplicate. The notice is accepted if the address that
+    /// it gives for the original is also this member's recorded address in the local copy of the shared
+    /// state. That check is needed because a peer with an outdated copy can't distinguish a moved member from
+    /// a duplicate.
+    ///
+    /// A sole voter can record any address for itself, so it also accepts the notice if no other member is
+    /// reachable. If its primary accepts writes, the sole voter first gives the other members `searchTime` to
+    /// connect.
     mutating func take(_ verdict: DuplicateVerdict) {
         let isUnfollowed = isSoleVoter && !hearsAnotherMember
         guard verdict.nonce == nonce,
@@ -165,8 +206,9 @@ extension Node {
         refuseOwnMachine(for: verdict.original)
     }
 
-    /// The state file keeps the verdict. Otherwise a copy that restarts while its original is down would pass
-    /// for a member that has moved.
+    /// Marks this machine as a duplicate of the machine at `original`, and gives up any Raft leadership. The
+    /// mark is saved in the state file. Otherwise a duplicate that restarts while its original is down would
+    /// be mistaken for a member that has moved.
     private mutating func refuseOwnMachine(for original: PeerAddress) {
         let isNew = duplicates.original == nil
         drive(.stepDown)
@@ -174,7 +216,8 @@ extension Node {
         if isNew { persist() }
     }
 
-    /// With each beat a refused machine shows the members that it still runs, which keeps their alarm up.
+    /// Sends a message to all members, at most once a second, to show that this duplicate machine is still
+    /// running. The messages keep the members' alarm about the duplicate active.
     mutating func speakAsDuplicate() {
         connectPeers(document)
         guard joining.takeTurnToAsk(every: .seconds(1), at: now) else { return }
@@ -183,7 +226,9 @@ extension Node {
         emit(.send(envelope, to: .everyone))
     }
 
-    /// Why `quorum force` must not make a member of this copy now.
+    /// The message that refuses `matriarch quorum force` on this duplicate machine because its original
+    /// answered recently. Nil if this machine is not a duplicate, or if the original has been silent for
+    /// `alarmTime`.
     var livingOriginal: String? {
         guard let original = duplicates.original, let seen = duplicates.originalSeenAt,
             now - seen < Node.alarmTime
@@ -208,7 +253,10 @@ extension Node {
         duplicateReason.map { .init(reason: $0, remedy: Node.ownRemedy) }
     }
 
-    /// The leader raises the alarm for each copy. A copy of the leader may speak only to the others.
+    /// The alarms about duplicate machines that this node raises. A duplicate raises an alarm about itself,
+    /// and the leader raises one for each duplicate that it knows. Other members report a duplicate of their
+    /// own machine or of the leader's, because a duplicate of the leader may contact only them. They report
+    /// every duplicate while they have no leader.
     var duplicateProblems: [Problem] {
         if let duplicateReason {
             return [.alarm(.duplicateMachine, of: me.name, duplicateReason, remedy: Node.ownRemedy)]

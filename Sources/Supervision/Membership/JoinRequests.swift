@@ -1,6 +1,8 @@
 import Consensus
 
-// The joining node's side: it asks to be admitted, or to have its record corrected.
+// This file has the joining node's side of joining a cluster. The node asks to be admitted, or to have its
+// record corrected in the cluster document (the shared state that Raft replicates). The leader's side is in
+// Admission.swift.
 
 extension Rule {
     static let removed = Rule(
@@ -17,12 +19,15 @@ extension Rule {
 }
 
 extension Node {
-    /// Repeats the requests to bootstrap or join a cluster, or to correct this member's record.
+    /// Sends this node's periodic request to bootstrap or join a cluster, if a request is due. A node that is
+    /// already a member sends a request only while its record in the cluster document differs from its
+    /// settings.
     mutating func seekCluster() {
         connectPeers(document)
         if let mine = myRecord {
             if mine.isDescribed(by: ownRecord) { return joining.admitted() }
-            // It asks all peers to update its record: a member at an outdated address hears no leader.
+            // This member's record is outdated. The member sends its request to all peers, because it may not
+            // know the leader: heartbeats that go to an outdated address do not reach the member.
             if !isLeader, joining.takeTurnToAsk(every: .seconds(1), at: now) { askToJoin() }
             return
         }
@@ -31,7 +36,8 @@ extension Node {
         if let expected = expectedFounders { seekFounders(expected) }
         guard document != nil || bootstrap.grant == nil else { return }
         guard document != nil || !settings.seeds.isEmpty || !joining.hintedPeers.isEmpty else { return }
-        // The leader must learn whether the data is another cluster's, so wait until it has been inspected.
+        // The leader needs the system identifier to refuse a node that has another cluster's data. A data
+        // node therefore waits until the agent has inspected its data directory.
         guard postgres.report != nil || settings.member.kind == .witness else { return }
         askToJoin()
     }
@@ -43,21 +49,28 @@ extension Node {
         send(.join(request), to: .everyone)
     }
 
-    /// Nil unless this node may still bootstrap a cluster.
+    /// The number of nodes that must bootstrap the new cluster together (the setting `bootstrap_expect`). Nil
+    /// if this node may not bootstrap a cluster, for example because it already belongs to one.
     private var expectedFounders: Int? {
         document == nil && (isAtHome || bootstrap.grant != nil) ? settings.bootstrapExpect : nil
     }
 
-    /// The node is refused, or others are admitted first. It asks seldom then, or many such nodes would keep
-    /// the voters from their heartbeats. A founder keeps its pace: only fresh answers stop its bootstrap.
+    /// Whether members have been answering this node's join requests for 3 s or more without admitting the
+    /// node, because it is refused or other nodes are admitted first. The node then asks less often, since
+    /// the requests of many waiting nodes could delay the voters' heartbeats.
+    ///
+    /// This is always false for a node that may bootstrap a cluster. That node must keep asking often,
+    /// because only recent answers prevent it from bootstrapping a second cluster.
     var isKeptWaiting: Bool {
         expectedFounders == nil && joining.waitingSince.map { now - $0 >= .seconds(3) } == true
     }
 
-    /// Whether the document has an outdated address for this member.
+    /// Whether this member's configured address or peer port differs from the one that the cluster document
+    /// records for the member.
     var hasMoved: Bool { myRecord.map { $0.peerAddress != settings.member.peerAddress } ?? false }
 
-    /// What the settings say of this node.
+    /// The member record that describes this node according to its local settings, with the identifier of its
+    /// state directory (`instance`). The record in the cluster document may differ.
     var ownRecord: Member {
         var member = settings.member
         member.instance = instance

@@ -1,22 +1,26 @@
 public import Consensus
 
-/// What `member remove` or `member demote-voter` would do.
+/// The predicted result of the command `matriarch member remove` or `matriarch member demote-voter`, computed
+/// without changing anything.
 public struct MemberPreview: Hashable, Codable, Sendable {
     public var answer: CommandAnswer
-    /// The cluster has automatic failover now, and would not have it afterwards.
+    /// Whether the command would disable automatic failover: a failover is possible now, but would not be
+    /// possible with the remaining voters.
     public var endsFailover = false
 }
 
-/// The operator's commands about members, decided by the leader (protocol: Joining and voters). A refusal
-/// changes nothing and says why.
+/// The leader's handling of an operator's commands to remove a member, change its vote, or clone it again
+/// (protocol: Joining and voters). A refused command changes nothing, and its answer gives the reason.
 extension Node {
-    /// The answer to a command, and the document to propose; nil when nothing is to change.
+    /// The answer to a command, and the new cluster document (the cluster's shared state) to propose through
+    /// Raft. `next` is nil if the command changes nothing.
     private typealias Plan = (answer: CommandAnswer, next: ClusterDocument?)
 
-    /// Why no change of the members can begin now, though a later try may; nil when one can.
+    /// Returns a message that says which temporary condition prevents a membership change now, or nil if a
+    /// change can begin.
     func changesBlocked(_ document: ClusterDocument) -> String? {
-        // Being configured is enough: clients may be waiting for synchronous standbys that only a change of
-        // the members can bring.
+        // The primary only has to be configured, and need not admit clients yet. Clients may be waiting for
+        // synchronous standbys that only a membership change can provide.
         if !isConfigured {
             return Node.notNow("the leader \(me) does not accept writes as primary yet")
         }
@@ -24,12 +28,14 @@ extension Node {
         return changeUnderWay(in: document, canPropose: raft.canPropose)
     }
 
-    /// The text that refuses a change because of an obstacle that passes.
+    /// Returns the message that refuses a change because of a temporary obstacle, and asks the operator to
+    /// retry later.
     static func notNow(_ obstacle: String) -> String {
         "this change can't be made now, because \(obstacle). Try again later"
     }
 
-    /// The part of `changesBlocked` that any member can tell from the document.
+    /// Returns a message if `document` shows that another change is in progress, and nil otherwise. These are
+    /// the checks of `changesBlocked` that any member can make, not only the leader.
     private func changeUnderWay(in document: ClusterDocument, canPropose: Bool = true) -> String? {
         if document.switchover != nil { return Node.notNow("a switchover is under way") }
         if let phase = document.upgrade?.phase, phase.isUndecided || phase.holdsClients {
@@ -62,12 +68,14 @@ extension Node {
         return answer
     }
 
-    /// What the leader would answer to `member remove`, by this node's document and reports.
+    /// Predicts the leader's answer to `matriarch member remove`, from this node's copy of the cluster
+    /// document and the status reports that this node has received.
     public func previewRemoval(of member: MemberID) -> MemberPreview {
         preview { planRemoval(of: member, $0, leader: $1) }
     }
 
-    /// What the leader would answer to `member demote-voter`, by this node's document and reports.
+    /// Predicts the leader's answer to `matriarch member demote-voter`, from this node's copy of the cluster
+    /// document and the status reports that this node has received.
     public func previewDemotion(of member: MemberID) -> MemberPreview {
         preview { planDemotion(of: member, $0, leader: $1) }
     }
@@ -149,8 +157,8 @@ extension Node {
         }
         if let reason = changesBlocked(document) { return .tryAgain(reason) }
         if document.voters.contains(member) {
-            // The member was demoted but still votes, as a primary does. Now it keeps its vote like any
-            // other.
+            // An operator demoted this member earlier, but the member is still a voter, for example because
+            // it is the primary. Cancelling the demotion is enough to let the member keep its vote.
             drive(.propose(document.changing(member) { $0.ballot = .preferred }))
             return CommandAnswer(verdict: .accepted, lines: ["\(member) keeps its vote"], target: member)
         }
@@ -192,12 +200,15 @@ extension Node {
         if [.cloning, .rewinding, .joining].contains(heard.dataState), heard.state != .failed {
             return .refused("\(member) is already \(heard.dataState.rawValue)")
         }
-        // Nobody can resume a Postgres that does not run.
+        // Paused WAL replay blocks the command only while the member runs as a standby. If its Postgres is
+        // not running, the operator could not resume replay to lift the refusal.
         if heard.role == .replica, let refusal = refusalToEndPause(of: [member]) { return refusal }
         if let reason = changesBlocked(document) { return .tryAgain(reason) }
         self.record(.reinit, .notice, "\(member) will be cloned again at an operator's request")
         var next = document.changing(member) { $0.copiesAsked += 1 }
-        // The other members have the leader's former history too, so each must compare its WAL.
+        // The leader of this standby cluster is cloned again because its WAL history differs from that of the
+        // external primary. The other members share the leader's old history. Incrementing the counter makes
+        // each of them compare its WAL with its upstream's WAL.
         if member == me, hasLeftSourceHistory { next.sourceReplacements += 1 }
         drive(.propose(next))
         return CommandAnswer(
@@ -206,7 +217,9 @@ extension Node {
             target: member)
     }
 
-    /// A member that is on its way to streaming gets there by itself, so the command may be tried again.
+    /// Returns the answer that refuses to make `member` a voter, or nil if the member is fit to vote. A
+    /// reachable member that has no valid data or is not streaming yet normally gets there without help, so
+    /// the answer then says to retry.
     private func refusalToVote(_ member: Member) -> CommandAnswer? {
         let opening = "\(member.id) was not made a voter, because"
         if member.kind == .witness, isReachable(member.id) { return nil }
@@ -219,7 +232,8 @@ extension Node {
         return heard.streaming ? nil : .tryAgain("\(opening) it is not streaming")
     }
 
-    /// The refusal when `next` would leave no reachable majority; nil when the voters can go on.
+    /// Returns a refusal message if a majority of the voters would be unreachable after the change to the
+    /// document `next`. Returns nil if a majority stays reachable or the voters do not change.
     private func quorumLost(with next: ClusterDocument, leader: MemberID) -> String? {
         guard let voters = voters(of: next, leader: leader) else { return nil }
         let left = Voters(voters)
@@ -244,7 +258,8 @@ extension Node {
 extension ClusterDocument {
     fileprivate var isChangingVoters: Bool { voters.isJoint || loan != nil }
 
-    /// Whether these voters keep a majority without the primary, and one of the others may be promoted.
+    /// Returns whether automatic failover is possible with these voters: a majority must remain when the
+    /// primary is lost, and another voter must be promotable.
     fileprivate func canFailOver(with voters: [MemberID]) -> Bool {
         voters.count >= 3 && voters.compactMap(member).count { !$0.neverLeads } >= 2
     }

@@ -1,23 +1,28 @@
 public import Consensus
 
-/// A member that was removed by an operator or by a rule. This instance is not admitted again, unless it was
-/// only left behind.
+/// An entry in the list of former members, which is part of the cluster document (the shared state that Raft
+/// replicates). An operator or an automatic rule removed the member. A node with the same name and `instance`
+/// (the identifier of its state directory) is not admitted again, unless `leftBehind` is set.
 public struct RemovedMember: Hashable, Codable, Sendable {
     public var id: MemberID
     public var instance: Instance
     public var incarnation: Int
-    /// The member's last record, if it was only left behind (protocol: A new generation). The leader uses the
-    /// record to reach and tell the member, and admits it again when it asks.
+    /// The member's last record if `matriarch quorum force` dropped the member, and nil after an ordinary
+    /// removal (protocol: A new generation). The leader uses the address in the record to notify the dropped
+    /// member, and admits the member again when it asks to join.
     public var leftBehind: Member?
 
-    /// The oldest entries are forgotten beyond this. A forgotten member that returns counts as a new node
-    /// with data of the cluster, and becomes a learner whose data must be validated.
+    /// The maximum number of removed members that the cluster document lists. Beyond this number, the oldest
+    /// entries are dropped. If the member of a dropped entry returns, it is treated as a new node that has
+    /// the cluster's data: it joins as a non-voter, and its data must be validated.
     static let limit = 64
 }
 
-/// Adding, changing and removing the document's members (protocol: Joining and voters).
+/// Functions that add, change and remove members in the cluster document (protocol: Joining and voters).
 extension ClusterDocument {
-    /// The document with a new learner, or with a new instance under a known name.
+    /// Returns a copy of the document in which `member` is admitted as a non-voter. If a member of that name
+    /// is already listed, for example with a state directory that it has since lost, `member` replaces the
+    /// old record.
     func admitting(_ member: Member) -> ClusterDocument {
         var next = self
         var admitted = member
@@ -28,7 +33,8 @@ extension ClusterDocument {
             if !old.isProxy, !member.isProxy { admitted.ballot = old.ballot }
             next.members.removeAll { $0.id == member.id }
         } else {
-            // Each incarnation of a name gets a synchronous standby name of its own.
+            // `incarnation` counts how often a name has joined. The count continues after a removal, so that
+            // a new member never reuses the synchronous standby name of an earlier member with the same name.
             admitted.incarnation = former + 1
             next.removed.removeAll { $0.id == member.id && $0.instance == member.instance }
         }
@@ -37,8 +43,9 @@ extension ClusterDocument {
         return next
     }
 
-    /// The document with the instance's new address, region, tags and key. The primary region moves with a
-    /// cluster's only member.
+    /// Returns a copy of the document in which the member's record has the address, ports, region, zone, tags
+    /// and key fingerprint of `member`. In a cluster of one member, the primary region is also set to that
+    /// member's region.
     func redescribing(_ member: Member) -> ClusterDocument {
         var next = self
         if members.count == 1 { next.primaryRegion = member.region }
@@ -49,7 +56,7 @@ extension ClusterDocument {
         }
     }
 
-    /// The document with the member's new address and ports.
+    /// Returns a copy of the document in which the member's record has the address and ports of `member`.
     func moving(_ member: Member) -> ClusterDocument {
         changing(member.id) { known in
             known.address = member.address
@@ -65,7 +72,8 @@ extension ClusterDocument {
         return next
     }
 
-    /// The document without the member; unchanged while the member still has a vote.
+    /// Returns a copy of the document from which the member is removed. Returns the document unchanged if the
+    /// member is still a voter.
     func removing(_ member: MemberID) -> ClusterDocument {
         var next = self
         guard !voters.contains(member) else { return self }
@@ -84,29 +92,35 @@ extension ClusterDocument {
         if removed.count > RemovedMember.limit { removed.removeFirst() }
     }
 
-    /// Whether `left` is preferred as leader when both members are at the same position.
+    /// Returns whether `left` is preferred to `right` as leader when both members have the same WAL position.
+    /// The higher priority wins, and then the name that sorts first.
     func isBefore(_ left: MemberID, _ right: MemberID) -> Bool {
         let (first, second) = (member(left)?.priority ?? 1, member(right)?.priority ?? 1)
         return first == second ? left < right : first > second
     }
 
-    /// Whether this instance was removed for good, and is not admitted again.
+    /// Returns whether the sender, identified by its name and state directory, was permanently removed from
+    /// the cluster and must not be admitted again.
     public func wasRemoved(_ sender: Sender) -> Bool {
         removed.contains { $0.id == sender.member && $0.instance == sender.instance && $0.leftBehind == nil }
     }
 
-    /// The members that a forced quorum left behind. They may still run and not know of it.
+    /// The members that `matriarch quorum force` dropped and that have not joined again. These members may
+    /// still be running, unaware that they were dropped.
     var leftBehind: [Member] { removed.compactMap(\.leftBehind).filter { member($0.id) == nil } }
 
-    /// Whether the sender was a member and is none now, whether or not it may return. It may not know yet.
+    /// Returns whether the sender is listed as a former member, either removed permanently or dropped by
+    /// `matriarch quorum force`. The sender itself may not know of its removal yet.
     func isFormer(_ sender: Sender) -> Bool {
         removed.contains { $0.id == sender.member && $0.instance == sender.instance }
     }
 
-    /// The members that a change may have to wait for. Only a leader of release 0.3 gives a proxy a vote.
+    /// The members whose confirmation a cluster-wide change may have to wait for: all except the proxy-only
+    /// members. A proxy-only member is included if it is a voter, which happens only under a leader that runs
+    /// Matriarch 0.3.
     var servers: [Member] { members.filter { !$0.isProxy || voters.contains($0.id) } }
 
-    /// Why `member` must not vote; nil when it may.
+    /// Returns the reason why `member` must not be a voter, or nil if the member may vote.
     func reasonNotToVote(_ member: MemberID) -> String? {
         guard let record = self.member(member) else { return "it is not a member" }
         if record.isLeaving { return "it is being removed" }

@@ -1,5 +1,7 @@
 import Consensus
 
+/// The rule by which a new leader commits the voters' changed addresses to the cluster document (the shared
+/// state that Raft replicates). An address in that document is called the member's recorded address.
 extension Rule {
     static let relocate = Rule(
         name: "relocate",
@@ -15,12 +17,21 @@ extension Rule {
         })
 }
 
-/// Elections when no majority of the voters is at its address on record (protocol: Joining and voters).
+/// Leader election for the case that no majority of the voters is still at its recorded address (protocol:
+/// Joining and voters).
+///
+/// Votes normally count only from recorded addresses, so no leader could be elected to record the new ones.
+/// Instead, the members send each other *claims* of their current addresses. Each voter then makes a
+/// *binding*: it chooses one agent process for each voter, and exchanges votes only with those processes. The
+/// binding prevents cloned machines and their originals from electing two leaders.
 extension Node {
-    /// A claim is valid for so long, and a name must have had one agent for so long.
+    /// How long a member's address claim stays valid. For the same length of time, only one agent process
+    /// must have used a voter's name before this member accepts that process for elections.
     private var listeningTime: Duration { max(raft.timings.promise, .seconds(3)) }
 
-    /// A sole voter needs no binding, but the others send their WAL positions to its address on record.
+    /// Whether this member is the only voter, has changed its address, and is about to choose a new primary.
+    /// A sole voter can elect itself from any address. It must still record its new address first, because
+    /// the other members send their WAL positions to the recorded address.
     fileprivate var isMovedSoleVoter: Bool { hasMoved && isSoleVoter && needsFreeze }
 
     private var possibleVoters: [MemberID] {
@@ -35,7 +46,8 @@ extension Node {
         document?.member(member.id).map { $0.peerAddress != member.peerAddress } ?? false
     }
 
-    /// The other members that have no leader either, as they describe themselves.
+    /// The other members that recently sent an address claim, which a member does when it has no leader. The
+    /// records are those from the claims, so they have the members' current addresses.
     var claimants: [Member] {
         relocation.claims.values.filter { now - $0.at < listeningTime }.map(\.claim.member)
             .sorted { $0.id < $1.id }
@@ -45,7 +57,9 @@ extension Node {
         (claimants + [ownRecord]).filter { isElsewhere($0) && possibleVoters.contains($0.id) }
     }
 
-    /// Otherwise the others elect a leader, which records the new addresses.
+    /// Whether so many voters have changed their address that the remaining voters are not a majority. If
+    /// this is false, the remaining voters can elect a leader in the normal way, and that leader records the
+    /// new addresses.
     private var hasMajorityMoved: Bool {
         let moved = movedVoters.map(\.id)
         return raft.hard.accepted?.document.voters.isMajority { !moved.contains($0) } == false
@@ -55,7 +69,8 @@ extension Node {
         members.map { "\($0.id) is now at \($0.address) (peer_port \($0.peerPort))" }.joined(separator: ", ")
     }
 
-    /// Why this member does not bind itself to the agents that it hears.
+    /// The reason why this member can't yet accept the agents at the voters' new addresses for an election,
+    /// with a remedy for the operator. Nil if nothing prevents that.
     private var obstacleToBinding: Explanation.Blockage? {
         let others = possibleVoters.filter { $0 != me }
         if let silent = others.first(where: { !claimants.map(\.id).contains($0) }) {
@@ -75,7 +90,9 @@ extension Node {
                         + "virtual machine): shut down the clone")
             }
         }
-        // A member that has stayed could still make a majority with the originals of copies.
+        // The agents at the new addresses could be clones whose originals still run. A voter that has kept
+        // its address could form a majority with those originals. It therefore accepts a new address only if
+        // the operator has listed that address in its `peers` setting.
         let unnamed = movedVoters.first { voter in !settings.seeds.contains { $0.host == voter.address } }
         guard let unnamed, !hasMoved else { return nil }
         return .init(
@@ -86,7 +103,8 @@ extension Node {
                 + "matriarchd on \(me)")
     }
 
-    /// For `explain`; nil unless a voter has moved and this member has no leader.
+    /// The explanation that `matriarch explain` prints while an address change prevents an election. Nil
+    /// unless a voter has changed its address and this member has no leader.
     var relocationBlockage: Explanation.Blockage? {
         guard heardLeader == nil, !movedVoters.isEmpty else { return nil }
         let waiting = Explanation.Blockage(
@@ -99,11 +117,17 @@ extension Node {
             remedy: blockage.remedy)
     }
 
-    /// A voter that has stayed can be reached by the original of a copy, so its binding outlives its agent.
-    /// No vote of a moved voter counts without one.
+    /// The binding (the agent processes with which this member may exchange votes) to save in the state file.
+    /// Nil if there is no binding, or if this member has changed its own address.
+    ///
+    /// A voter that has kept its address must remember the binding across a restart, because it could
+    /// otherwise vote with the original of a cloned machine. A voter that has moved need not, because its
+    /// votes do not count without a binding.
     var storedBinding: Relocation.Binding? { hasMoved ? nil : relocation.binding }
 
-    /// With each beat: binds this member if it can, and tells the others where it is.
+    /// Runs periodically, and acts while this member has no leader and some member's address has changed.
+    /// Chooses the agent processes with which to hold an election (the binding) if that is safe, and sends
+    /// this member's current address to the other members.
     mutating func seekMovedVoters() {
         guard raft.isForsaken, isInCluster, !rollback.isRolledBack, raft.isGenerationCommitted,
             hasMoved || claimants.contains(where: isElsewhere)
@@ -115,7 +139,8 @@ extension Node {
                 agents: heard.map { $0?.agent ?? nonce }, recorded: recordedAddresses)
             if relocation.bind(binding), storedBinding != nil { persist() }
         }
-        // The next beat repeats the claim.
+        // A binding that must survive a restart is announced only when it is on disk. Skipping the claim is
+        // harmless, because the next periodic call sends it.
         guard storedBinding == nil || store.ledger.isClean else { return }
         var envelope = Envelope(cluster: clusterID, body: .news)
         envelope.claim = AddressClaim(member: ownRecord, agents: relocation.binding?.agents)
@@ -126,7 +151,9 @@ extension Node {
         }
     }
 
-    /// Any message shows that its agent lives, also an original's refusal of its copies.
+    /// Records which agent process sent a message under a member's name, and the address claim in the
+    /// message, if any. Every message counts as proof that its agent is running. That includes the message in
+    /// which an original machine rejects its clone.
     mutating func noteVoice(of sender: Sender, _ claim: AddressClaim?) {
         guard claim != nil || !relocation.claims.isEmpty, isMember(sender), sender.member != me else {
             return
@@ -134,7 +161,9 @@ extension Node {
         relocation.heard(sender, claiming: claim?.member.id == sender.member ? claim : nil, at: now)
     }
 
-    /// A bound member gives and counts votes only among the agents that all voters have agreed on.
+    /// Returns whether a Raft message must be ignored because of this member's binding. A member with a
+    /// binding grants and counts votes only among the agent processes that all voters have agreed on, so that
+    /// clones and their originals can't elect two leaders.
     func isBarredByBinding(_ message: Message<ClusterDocument>, from sender: Sender) -> Bool {
         guard let binding = relocation.binding else { return false }
         switch message {
@@ -144,7 +173,8 @@ extension Node {
         }
     }
 
-    /// Ends the binding once the addresses are recorded, a quorum is forced, or another agent leads.
+    /// Discards this member's binding when the binding is no longer needed: the new addresses are recorded,
+    /// `matriarch quorum force` was used, or an agent outside the binding has become the leader.
     mutating func reviewBinding() {
         guard let binding = relocation.binding else { return }
         var isOver = binding.recorded != recordedAddresses || !raft.isGenerationCommitted

@@ -1,19 +1,25 @@
 public import Consensus
 
-/// Where a member without a leader is. It rides on a `news` message, where release 0.4 ignores it.
+/// A member's announcement of its current address. Members exchange these claims when they have no leader and
+/// some addresses have changed. The claim is an optional field of a `news` message, so agents of Matriarch
+/// 0.4 ignore it.
 public struct AddressClaim: Hashable, Codable, Sendable {
     public var member: Member
-    /// The agents that the sender has bound itself to, one for each voter in the order of their names.
+    /// The agent processes with which the sender has decided to hold an election (see `Relocation.Binding`),
+    /// one for each voter in the order of the voters' names. Nil if the sender has not decided yet.
     public var agents: [BootNonce]?
 }
 
-/// What this member knows of voters that are no longer at their addresses on record.
+/// The state that this member keeps in order to elect a leader after voters have changed their addresses, so
+/// that the addresses in the cluster's shared state are outdated.
 struct Relocation: Sendable {
-    /// The one agent of each voter with which this member takes part in elections.
+    /// The choice of exactly one agent process for each voter. This member exchanges votes only with the
+    /// chosen processes, so that cloned machines and their originals can't elect two leaders.
     struct Binding: Hashable, Codable, Sendable {
         let members: [Member]
         let agents: [BootNonce]
-        /// The voters' addresses on record. The binding ends when those change.
+        /// The voters' addresses in the cluster's shared state when the binding was made. The binding is
+        /// discarded when the addresses in the shared state change.
         let recorded: [PeerAddress]
 
         func includes(_ sender: Sender) -> Bool {
@@ -22,7 +28,8 @@ struct Relocation: Sendable {
     }
 
     private(set) var claims: [MemberID: (claim: AddressClaim, agent: BootNonce, at: Instant)] = [:]
-    /// The agent that was last heard under each name, and since when no other was.
+    /// For each member name, the agent process that last sent a message under that name, and the time since
+    /// which no other process has used the name.
     private(set) var voices: [MemberID: (agent: BootNonce, since: Instant)] = [:]
     private(set) var binding: Binding?
 
@@ -33,13 +40,16 @@ struct Relocation: Sendable {
         if voices[sender.member]?.agent != sender.nonce { voices[sender.member] = (sender.nonce, now) }
     }
 
-    /// - Returns: whether the binding is another than before.
+    /// Replaces the current binding with `new`.
+    ///
+    /// - Returns: whether the binding has changed.
     mutating func bind(_ new: Binding) -> Bool {
         defer { binding = new }
         return binding != new
     }
 
-    /// Whether all other voters have bound themselves to the same agents.
+    /// Returns whether every voter other than `me` has announced a binding with the same agent processes as
+    /// this member's binding. Returns false if this member has no binding.
     func isAgreed(by me: MemberID) -> Bool {
         guard let binding else { return false }
         return zip(binding.members, binding.agents).allSatisfy { member, agent in

@@ -1,20 +1,24 @@
 public import Consensus
 
-/// The key of a certificate whose member an operator has removed (protocol: Revocation).
+/// The revoked certificate key of a member that an operator has removed from the cluster (protocol:
+/// Revocation).
 ///
-/// The member's name is part of the entry: where members share one key, removing one must not lock out all.
+/// The key is revoked only for that member's name. Several members may share one key, and removing one of
+/// them must not lock out the others.
 struct RevokedKey: Hashable, Codable, Sendable {
     var member: MemberID
     var instance: Instance
     var fingerprint: String
 
-    /// The oldest are forgotten beyond this.
+    /// The maximum number of revoked keys that the cluster remembers. Beyond this number, the oldest entries
+    /// are dropped.
     static let limit = 128
 }
 
 extension ClusterDocument {
-    /// The document with the member's key revoked, if it has one. The revocation takes effect only once the
-    /// member has left, because it must first give up its vote.
+    /// Returns a copy of the cluster document in which the member's certificate key is revoked, if the member
+    /// has a key. The revocation takes effect only when the member has left the cluster, because the member
+    /// must be able to communicate until it has given up its vote.
     func revokingKey(of id: MemberID) -> ClusterDocument {
         guard let member = member(id), let fingerprint = member.keyFingerprint else { return self }
         let key = RevokedKey(member: id, instance: member.instance, fingerprint: fingerprint)
@@ -23,14 +27,16 @@ extension ClusterDocument {
         return next
     }
 
-    /// The document with the member's removal cancelled, because the member is needed after all.
+    /// Returns a copy of the cluster document in which the member's pending removal and the revocation of its
+    /// key are cancelled. This is used when the cluster turns out to need the member.
     func keeping(_ id: MemberID) -> ClusterDocument {
         var next = changing(id) { $0.isLeaving = false }
         next.revokedKeys.removeAll { $0.member == id && $0.instance == instance(of: id) }
         return next
     }
 
-    /// Whether messages under this name with this key must be rejected.
+    /// Returns whether messages from the member name `id` must be rejected if they are sent with the
+    /// certificate key that has this fingerprint.
     public func isRevoked(_ fingerprint: String, of id: MemberID) -> Bool {
         revokedKeys.contains { key in
             key.member == id && key.fingerprint == fingerprint && instance(of: id) != key.instance

@@ -1,15 +1,18 @@
 import Consensus
 
-/// What a leader knows of the members beyond the document: which nodes ask to join, and which are silent.
+/// The leader's in-memory record of which nodes are asking to join, and which members are unreachable. This
+/// information is not part of the cluster document (the shared state that Raft replicates).
 struct Roll: Sendable {
     private static let limit = 16
 
-    /// Join requests that the document does not reflect yet, the oldest first.
+    /// The accepted join requests that are not yet committed to the cluster document, oldest first.
     private(set) var pendingJoins: [JoinRequest] = []
     private var refusedJoins: [(sender: Sender, reason: String)] = []
-    /// Since when this leader listens for each member: from its first commit that lists this instance.
+    /// For each member, the time from which this leader has been expecting its messages. That is the time of
+    /// this leader's first commit that lists the member with its current state directory (`instance`).
     private var listening: [(member: MemberID, instance: Instance, since: Instant)] = []
-    /// The members that were dead at the leader's last check.
+    /// The members that had been unreachable for longer than the setting `dead_member_removal` at the
+    /// leader's last check.
     private var dead: [MemberID] = []
 
     func listensSince(_ member: MemberID) -> Instant? { listening.first { $0.member == member }?.since }
@@ -21,7 +24,10 @@ struct Roll: Sendable {
         if pendingJoins.count > Self.limit { pendingJoins.removeFirst() }
     }
 
-    /// - Returns: whether this refusal of this sender is new. A refused sender goes on asking.
+    /// Records that the sender's join request was refused.
+    ///
+    /// - Returns: whether the sender has not been refused for this reason before. A refused node keeps
+    ///   asking, and the caller uses the result to report each refusal only once.
     mutating func refused(_ sender: Sender, because reason: String) -> Bool {
         if refusedJoins.contains(where: { $0.sender == sender && $0.reason == reason }) { return false }
         refusedJoins.removeAll { $0.sender == sender }
@@ -38,7 +44,9 @@ struct Roll: Sendable {
         }
     }
 
-    /// - Returns: the members that were not dead before.
+    /// Stores `members` as the current list of dead members.
+    ///
+    /// - Returns: the members that were not in the previous list.
     mutating func foundDead(_ members: [MemberID]) -> [MemberID] {
         defer { dead = members }
         return members.filter { !dead.contains($0) }
@@ -50,7 +58,8 @@ struct Roll: Sendable {
 }
 
 extension ClusterDocument {
-    /// Whether the document lists this very instance, as the request describes it.
+    /// Returns whether the document already lists the requesting node, with the same state directory
+    /// identifier (`instance`) and the details that the request gives.
     fileprivate func reflects(_ request: JoinRequest) -> Bool {
         guard let known = member(request.member.id) else { return false }
         return known.instance == request.member.instance && known.isDescribed(by: request.member)

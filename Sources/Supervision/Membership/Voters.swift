@@ -1,5 +1,6 @@
 import Consensus
 
+/// The rules by which the leader adds and removes Raft voters, and completes the removal of a member.
 extension Rule {
     static let retireInstance = primaryChange(
         "retire-instance",
@@ -53,9 +54,10 @@ extension Rule {
         })
 }
 
-/// Which members vote (protocol: Joining and voters).
+/// Computes which members should be Raft voters (protocol: Joining and voters).
 extension Node {
-    /// Whether nothing is under way that a change of the members could disturb.
+    /// Whether the membership may be changed now. That requires a configured primary, and that no switchover,
+    /// change of the voters or of the synchronous standbys, or undecided major upgrade is in progress.
     var isClusterSettled: Bool {
         guard let document, !document.voters.isJoint, !switchover.isRunning, document.switchover == nil,
             document.loan == nil, !document.durability.isJoint, view.upgrade?.phase.isUndecided != true
@@ -63,7 +65,9 @@ extension Node {
         return isConfigured
     }
 
-    /// The voters without those that ask to join as a new instance; nil when none does or none would be left.
+    /// The voters that remain after dropping each voter that lost its state directory and is asking to join
+    /// with a new one. Nil if there is no such voter, if no voter would remain, or while another change is in
+    /// progress.
     var retiringVoters: [MemberID]? {
         guard isClusterSettled, let document else { return nil }
         let back = pendingJoins.map(\.member).filter { joining in
@@ -74,7 +78,9 @@ extension Node {
         return left.count < document.voters.current.count && !left.isEmpty ? left : nil
     }
 
-    /// A leaving member that has given up its vote and left the synchronous set, and so can be removed.
+    /// The next member whose removal can be completed: it is marked as leaving, is no longer a voter, and is
+    /// no longer a synchronous standby that a failover may depend on. Nil if there is no such member, or
+    /// while another change is in progress.
     var nextRemoval: MemberID? {
         guard isClusterSettled, let document else { return nil }
         return document.members.first { member in
@@ -82,8 +88,9 @@ extension Node {
         }?.id
     }
 
-    /// A larger odd set of voters, or one that bears the loss of a zone, when there are members for it.
-    /// Failures do not change the voters.
+    /// A better set of voters than the current one: either a larger odd set, or a set that keeps its majority
+    /// when any one zone fails. Nil if the members allow no better set, or while the cluster is paused or
+    /// being changed. The failure of a member never causes a change of the voters.
     var grownVoters: [MemberID]? {
         guard isClusterSettled, !isPaused, let document else { return nil }
         return voters(grownIn: document)
@@ -91,7 +98,8 @@ extension Node {
 
     func voters(grownIn document: ClusterDocument) -> [MemberID]? {
         let current = document.voters.current
-        // An odd set grows by two, an even one by one. Mostly there are too few learners for that.
+        // The number of voters must end up odd, so an odd set needs two more voters and an even set needs
+        // one. Most clusters have too few non-voters for that, and return early here.
         let mayGrow = document.members.count - current.count > current.count % 2
         let isSpread = view.hasZones && document.isSpread(current)
         guard mayGrow || view.hasZones && !isSpread,
@@ -101,7 +109,8 @@ extension Node {
             return spread.count > current.count || !isSpread ? spread : nil
         }
         var able = ableToVote(document)
-        // One more voter for an even set does not raise the majority, so it helps whatever data it has.
+        // Adding one voter to an even set does not increase the size of a majority. The new voter is
+        // therefore useful even if its data is not valid or it is not streaming.
         if able.isEmpty, current.count % 2 == 0 {
             able = Array(ableToVote(document, needingData: false).prefix(1))
         }
@@ -110,15 +119,17 @@ extension Node {
         return (current + able.prefix(wanted)).sorted()
     }
 
-    /// The largest odd set without the members that must not vote. Learners replace them where possible.
+    /// The largest odd set of voters that leaves out the members that must not vote. Non-voters replace those
+    /// members where possible. Nil if all voters may stay, or while another change is in progress.
     var shrunkVoters: [MemberID]? {
         guard isClusterSettled, let document else { return nil }
         return voters(of: document)
     }
 
-    /// What the voters become once `document` is committed; nil when all of its voters may stay.
+    /// Returns the voters that the cluster will have after `document` is committed and the members that must
+    /// not vote are dropped or replaced. Returns nil if all voters in `document` may stay.
     ///
-    /// - Parameter leader: the member that decides, if it is not this node.
+    /// - Parameter leader: the leader that would make the change. Nil means this node.
     func voters(of document: ClusterDocument, leader: MemberID? = nil) -> [MemberID]? {
         let leader = leader ?? me
         let current = document.voters.current
@@ -126,7 +137,7 @@ extension Node {
         guard staying.count < current.count else { return nil }
         if let spread = spreadVoters(in: document, leader: leader) { return spread }
         let others = staying.filter { $0 != leader }
-        // Reachable members come first, so that the remaining voters have a majority.
+        // Reachable members are preferred, so that a majority of the new voters is reachable.
         let pool =
             staying.filter { $0 == leader } + others.filter(isReachable)
             + ableToVote(document, leader: leader)
@@ -135,8 +146,9 @@ extension Node {
         return pool.prefix(size).sorted()
     }
 
-    /// Learners that may and can vote now, the most useful first: those that an operator wants, then those
-    /// that could lead, then the others that hold data, then witnesses.
+    /// Returns the reachable non-voters that could become voters now, best candidate first. The order is:
+    /// members that an operator asked to be voters, members that could become the primary, other members with
+    /// data, and witnesses.
     func ableToVote(_ document: ClusterDocument, needingData: Bool = true, leader: MemberID? = nil)
         -> [MemberID]
     {
@@ -153,7 +165,8 @@ extension Node {
         return able.sorted { (uselessness($0), $0.id) < (uselessness($1), $1.id) }.map(\.id)
     }
 
-    /// Ranks a member as a voter: the lower, the more useful its vote.
+    /// Returns the member's rank as a candidate for a vote, from 0 to 3. A member with a lower rank is
+    /// preferred.
     func uselessness(_ member: Member) -> Int {
         if member.ballot == .preferred { return 0 }
         if !member.neverLeads { return 1 }

@@ -1,6 +1,7 @@
 import Consensus
 
-/// Where one timeline goes on from another, as a line of a history file says.
+/// The point at which the timeline `child` branches off from the timeline `parent`, as recorded in a line of
+/// a Postgres timeline history file.
 public struct TimelineFork: Hashable, Codable, Sendable {
     public var parent: Timeline
     public var child: Timeline
@@ -10,20 +11,24 @@ public struct TimelineFork: Hashable, Codable, Sendable {
         (self.parent, self.child, self.lsn) = (parent, child, lsn)
     }
 
-    /// A promotion from before the cluster has the epoch 0, which is no leader's term.
+    /// Returns the cluster's record (`Lineage`) of this timeline switch. The promotion happened before the
+    /// cluster adopted the data, so the record gets epoch 0. An epoch is the Raft term of a promotion, and no
+    /// leader has term 0.
     fileprivate func lineage(of member: MemberID) -> Lineage {
         Lineage(epoch: 0, timeline: child, parent: parent, switchLSN: lsn, member: member, status: .open)
     }
 }
 
-/// Adopted data has a past. The document takes it over, so that an adopted standby can be placed in it
-/// (protocol: Adopted data).
+/// Records the timeline history of an adopted data directory in the cluster document, which is the cluster's
+/// shared state (protocol: Adopted data). The history of an adopted standby can then be compared with the
+/// cluster's history.
 extension ClusterDocument {
     private static let mostAdoptedForks = 32
 
-    /// Records the cluster's first lineage, after those that lead to it.
+    /// Initializes the cluster's list of timelines (`lineages`) with `timeline`, on which the cluster starts,
+    /// and with the most recent of its ancestors.
     ///
-    /// - Parameter forks: the history of `timeline`, oldest first.
+    /// - Parameter forks: the timeline switches that led to `timeline`, oldest first.
     mutating func beginHistory(
         on timeline: Timeline, after forks: [TimelineFork], by member: MemberID, _ epoch: Term
     ) {
@@ -35,11 +40,13 @@ extension ClusterDocument {
         maximumTimeline = timeline
     }
 
-    /// Whether the cluster began on this lineage, and no member was promoted to it.
+    /// Returns whether `lineage` is the timeline on which the cluster started, as opposed to a timeline that
+    /// the cluster created by promoting a member.
     func isFirst(_ lineage: Lineage) -> Bool { lineage.parent.flatMap(self.lineage)?.epoch ?? 0 == 0 }
 
-    /// The promotions in an adopted standby's history that are not the cluster's, whatever their timelines'
-    /// numbers are. Nil when there is none.
+    /// Returns the timeline switches in an adopted standby's history (`forks`) that are not in the cluster's
+    /// history, or nil if there are none. A switch to a timeline number that the cluster also uses is
+    /// included if its parent timeline or LSN differs.
     func branchesUnknown(among forks: [TimelineFork], of member: MemberID) -> [Lineage]? {
         let oldest = activeLineages.last?.timeline ?? 0
         let unknown = forks.filter { fork in

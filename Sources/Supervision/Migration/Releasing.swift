@@ -1,7 +1,8 @@
 import Consensus
 
-// The end of a cluster: each agent stops its Postgres and exits, and the primary stays the primary
-// (protocol: Leaving).
+// This file implements `matriarch release`, which takes a cluster out of Matriarch's control (protocol:
+// Leaving). Each agent stops its Postgres and exits. No failover takes place, so the primary is still the
+// primary when an operator starts Postgres again.
 
 extension Rule {
     static let announceRelease = Rule(
@@ -16,7 +17,8 @@ extension Rule {
 }
 
 extension Node {
-    /// From here on no agent starts or promotes a Postgres, and the document no longer changes.
+    /// Whether an operator has released the cluster from Matriarch's control. After the release, no agent
+    /// starts or promotes Postgres, and the cluster's shared state no longer changes.
     public var isReleased: Bool { view.isReleased }
 
     fileprivate var membersStillRunning: [MemberID] {

@@ -1,19 +1,29 @@
 import Consensus
 
-// Postgres takes a client that a proxy brings without an alias for the proxy's machine. So the proxies use
-// aliases before any member gets rules that depend on addresses, and until no member has them any more
-// (docs/internals/access.md: A change of rules).
+// This file changes the cluster's access rules (pg_hba.conf) in two steps (docs/internals/access.md: A change
+// of rules).
+//
+// A proxy can connect to Postgres from an *alias*: a substitute address that tells Postgres which rules apply
+// to the real client. Without an alias, Postgres sees the address of the proxy's machine, and the client
+// could bypass rules on addresses. The proxies therefore start to use aliases before any member gets rules
+// that depend on addresses, and stop only when no member has such rules any more.
 
-/// Says that the document's rules are marked `dependsOnAddress` only so that the proxies use aliases.
+/// A record that the access rules or the `tls` setting are in the middle of a change. During the change, the
+/// current rules are marked `dependsOnAddress` although they do not depend on addresses. The mark only makes
+/// the proxies pass each client's address to Postgres.
 struct AccessPassage: Hashable, Codable, Sendable {
-    /// A leader of release 0.3 may change the rules and keep this record, so it holds for one revision.
+    /// The revision of the security configuration for which this record is valid. A leader that runs
+    /// Matriarch 0.3 may change the rules without removing the record, so the record is ignored at any other
+    /// revision.
     var revision: Int
-    /// Rules that depend on addresses, and wait for the proxies.
+    /// The new rules, which depend on client addresses and take effect once the proxies pass those addresses
+    /// to Postgres. Nil if no rules are waiting.
     var next: AccessPolicy?
 }
 
 extension AccessPolicy {
-    /// Allows what a cluster without rules allows.
+    /// A placeholder policy for a cluster that has no access rules. It allows the same logins as having no
+    /// rules, but can carry the mark `dependsOnAddress`.
     fileprivate static let standIn = AccessPolicy(
         rules: """
             # These lines stand for no rules while the proxies change their path.
@@ -22,7 +32,8 @@ extension AccessPolicy {
 
             """, ident: "", dependsOnAddress: true)
 
-    /// A policy that decides as this one does, and makes the proxies of every release use aliases.
+    /// Returns a policy that allows the same logins as `policy`, but is marked `dependsOnAddress`. The mark
+    /// makes the proxies of every Matriarch release pass each client's address to Postgres.
     static func aliased(_ policy: AccessPolicy?) -> AccessPolicy {
         policy.map { AccessPolicy(rules: $0.rules, ident: $0.ident, dependsOnAddress: true) } ?? standIn
     }
@@ -35,7 +46,8 @@ extension ClusterDocument {
         return security.access == .standIn ? AccessPassage(revision: security.revision) : nil
     }
 
-    /// The rules that the operator has asked for last.
+    /// The access rules that the operator requested most recently, even if they are not in effect yet. Nil if
+    /// the operator wants the default rules.
     public var wantedAccess: AccessPolicy? {
         guard let passage else { return security?.access }
         if let next = passage.next { return next }
@@ -43,13 +55,17 @@ extension ClusterDocument {
         return AccessPolicy(rules: present.rules, ident: present.ident, dependsOnAddress: false)
     }
 
-    /// The addresses from which Postgres must take no client.
+    /// The addresses of the members whose proxies may not be passing client addresses to Postgres yet.
+    /// Postgres must refuse all clients from these addresses, because those clients could bypass the rules on
+    /// addresses.
     var unaliasedAddresses: [String] {
         guard security?.access?.dependsOnAddress == true else { return [] }
         return unaliased.compactMap { member($0)?.address }
     }
 
-    /// Takes the first step towards these rules, which is the only one unless the proxies' path changes.
+    /// Begins to change the access rules to `wanted`. The change is complete at once, unless the proxies must
+    /// start or stop passing client addresses to Postgres. In that case this function records an
+    /// `AccessPassage`, and the leader completes the change later.
     mutating func begin(access wanted: AccessPolicy?, freshKey: String) {
         let isAliased = security?.access?.dependsOnAddress == true
         if wanted?.dependsOnAddress == true, !isAliased || passage != nil {
@@ -133,9 +149,14 @@ extension Node {
         view.security?.access?.dependsOnAddress == false && isTLSChanging && !switchover.isRunning ? () : nil
     }
 
-    /// The members that have not accepted the passage; nil while they are waited for. An agent changes its
-    /// proxy's path in the step in which it accepts a document. The route of one that is away has expired
-    /// after the wait, which matters to members of release 0.3: they refuse no address.
+    /// The members whose proxies may still hide client addresses from Postgres, because these members have
+    /// not stored the first step of the rule change. Nil if no new rules are waiting, or while the leader
+    /// still waits for these members, which it does for up to two lease durations.
+    ///
+    /// An agent reconfigures its proxy at the moment when it accepts the Raft entry, so storing the entry
+    /// counts as confirmation. After the wait, the proxy of an unreachable member no longer has a valid route
+    /// to Postgres. That protects members that run Matriarch 0.3, which do not block the addresses of
+    /// unconfirmed members.
     fileprivate var unaliasedAfterWaiting: [MemberID]? {
         guard let since = leadership?.passageSince, let document, document.passage?.next != nil,
             !switchover.isRunning

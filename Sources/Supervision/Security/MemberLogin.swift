@@ -1,11 +1,13 @@
 import Consensus
 
-/// What a member logs in with at the Postgres of the others.
+/// The credentials and TLS keys with which a member logs in to the Postgres servers of the other members, as
+/// the replication role.
 public struct MemberLogin: Hashable, Sendable {
     let role: String
     let password: String
     let formerPasswords: [String]
-    /// Nil while the members do not replicate with the agents' certificates.
+    /// The keys from which the member's TLS client certificate is derived. Nil while the members do not use
+    /// the built-in certificates for replication.
     let keys: ClusterKeys?
     let ownCertificates: [MemberID]
 
@@ -26,7 +28,9 @@ extension ClusterDocument {
 }
 
 extension Upstream {
-    /// The source of a standby cluster is no member, and keeps its own login.
+    /// Returns a copy of this upstream that connects with the credentials and TLS keys of `login`. The
+    /// external primary of a standby cluster is not a member and has its own credentials, so that upstream is
+    /// returned unchanged.
     public func with(_ login: MemberLogin) -> Upstream {
         guard foreignParameters == nil else { return self }
         var next = self

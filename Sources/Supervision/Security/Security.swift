@@ -1,55 +1,73 @@
 public import Consensus
 
-/// Who may log in, and with which keys the members prove themselves (protocol: Security).
+/// The cluster-wide security configuration: who may log in to Postgres, and which keys the members use to
+/// authenticate each other (protocol: Security). It is part of the cluster document, the shared state that
+/// Raft replicates.
 ///
-/// It holds secrets, so it travels over authenticated links only and never appears in an event or a status.
+/// The value contains secrets, so it is sent only over authenticated connections, and never appears in an
+/// event or in status output.
 public struct Security: Hashable, Codable, Sendable {
-    /// Grows with each change. A member reports the revision that is in force on its machine.
+    /// The version number of this security configuration, which is incremented with each change. Each member
+    /// reports the revision that is in effect on its machine.
     public internal(set) var revision = 1
     public var keys: ClusterKeys
-    /// Nil until the first `secret rotate`; until then each node's own file has the only secret.
+    /// The cluster secret that `matriarch secret rotate` has set. Nil before the first rotation, when the
+    /// secret exists only in each node's own secret file.
     public var secret: RotatedSecret?
-    /// The revision of the last `secret rotate`; 0 before the first.
+    /// The `revision` that the last `matriarch secret rotate` created, or 0 if there has been no rotation.
     public var rotatedAt = 0
-    /// The members that are not known to have the keys of the last `secret rotate`, sorted. The former keys
-    /// stay valid until this list is empty.
+    /// The members that are not yet known to have the keys from the last `matriarch secret rotate`, sorted by
+    /// name. The previous keys stay valid until this list is empty.
     public var behind: [MemberID] = []
-    /// Nil: every role with a password may log in from anywhere.
+    /// The operator's pg_hba.conf and pg_ident.conf rules. If this is nil, every role that has a password may
+    /// log in from any address.
     public var access: AccessPolicy?
     public var tls = TLSStage.off
-    /// The value of the setting `tls`, towards which the stage moves.
+    /// Whether the setting `tls` is on. The leader changes the property `tls` one stage at a time until it
+    /// matches this value.
     public var wantsTLS = false
-    /// Only earlier releases read it.
+    /// A flag that only older releases of Matriarch read. It is kept for compatibility with them.
     public var isTLSByDefault = false
-    /// Names and addresses for the certificates, besides the members' addresses.
+    /// Additional host names and IP addresses that the server certificates must be valid for, besides the
+    /// members' addresses.
     public var tlsNames: [String] = []
-    /// The members whose Postgres presents an operator's certificate, sorted.
+    /// The members whose Postgres presents a certificate that the operator supplied instead of the built-in
+    /// certificate, sorted by name.
     public var ownCertificates: [MemberID] = []
-    /// Counts `password rotate operator`. The primary sets that password once for each value.
+    /// The number of times that `matriarch password rotate operator` was run. The primary sets the password
+    /// of the operator's role in Postgres once for each value of this counter.
     public var operatorPasswordRevision = 0
-    /// Earlier passwords of the replication role that a standby may still expect, the newest first.
+    /// The previous passwords of the replication role, newest first. A standby that has not replayed the
+    /// password change yet still expects one of these passwords.
     public var formerReplicationPasswords: [String] = []
-    /// `attach` closes an application's database to other roles. Set only when a cluster is bootstrapped.
+    /// Whether the `attach` command denies other roles access to an application's database. This is set only
+    /// when a cluster is bootstrapped.
     public var isolatesApplications = false
 
-    /// The values with which a cluster behaves as one of release 0.2.
+    /// Creates the default configuration, with no access rules and with TLS off. With these values, a cluster
+    /// behaves as it does under Matriarch 0.2.
     public init(key: String) { keys = ClusterKeys(current: key) }
 
-    /// The value that the setting `tls` has until its change is complete.
+    /// Whether TLS counts as turned on. While a change of the setting `tls` is still going through its
+    /// stages, this is the setting's previous value.
     public var isTLSInForce: Bool { wantsTLS ? tls == .required : tls != .off }
 
-    /// Whether Postgres must learn where a client of a proxy comes from. Where replication needs no
-    /// certificate, only its address tells a member from a client that has the replication password.
+    /// Whether Postgres must see the real address of a client that connects through a proxy. That is the case
+    /// if there are access rules and either they depend on addresses, or replication does not require a
+    /// certificate. Without a certificate, only the address distinguishes a member from a client that knows
+    /// the replication password.
     public var needsClientAddress: Bool { access.map { $0.dependsOnAddress || tls != .required } ?? false }
 }
 
-/// The random key from which the agents derive their certificate authority and the key of their proxies.
+/// The cluster's random master key and its predecessors. From this key, every agent derives the same
+/// certificate authority, and the key that the proxies use.
 public struct ClusterKeys: Hashable, Codable, Sendable {
-    /// 256 bits, in hexadecimal.
+    /// The current key: 256 bits, in hexadecimal.
     public var current: String
-    /// The newest first. Each earlier authority signs its successor, so that clients can still verify.
+    /// The keys that rotations have replaced, newest first. The certificate authority of each former key
+    /// signs its successor, so that clients that trust an old root certificate can still verify the servers.
     public var former: [String] = []
-    /// A member may still use the newest of the former keys.
+    /// Whether the newest key in `former` is still accepted, because a member may still be using that key.
     public var isFormerValid = false
 
     static let formerLimit = 4
@@ -57,13 +75,16 @@ public struct ClusterKeys: Hashable, Codable, Sendable {
     public init(current: String) { self.current = current }
 }
 
-/// The cluster secret after a rotation. Both secrets are hexadecimal.
+/// The cluster secret after `matriarch secret rotate` has replaced it. `current` and `former` are in
+/// hexadecimal.
 public struct RotatedSecret: Hashable, Codable, Sendable {
     public var current: String
-    /// Accepted from the members in `Security.behind` only; nil once that list is empty.
+    /// The secret from before the last rotation. It is accepted only from the members in `Security.behind`,
+    /// which lack the new secret. Nil once that list is empty.
     public var former: String?
-    /// The key identities of the secrets that rotations have replaced, the newest first. A file with another
-    /// secret than these and the current one was changed by an operator, and wins.
+    /// The identifiers of the secrets that rotations have replaced, newest first. If a node's secret file
+    /// holds neither one of those secrets nor the current secret, an operator has changed the file, and the
+    /// secret in the file takes precedence.
     public var retired: [String]
 
     static let retiredLimit = 64
@@ -73,14 +94,18 @@ public struct RotatedSecret: Hashable, Codable, Sendable {
     }
 }
 
-/// The operator's rules, in the syntax of pg_hba.conf and pg_ident.conf, without includes.
+/// The operator's client authentication rules, in the syntax of pg_hba.conf (`rules`) and pg_ident.conf
+/// (`ident`), without include directives.
 public struct AccessPolicy: Hashable, Codable, Sendable {
     public var rules: String
     public var ident: String
-    /// The outcome of a rule depends on the client's address, or an `AccessPassage` needs aliases.
+    /// Whether the proxies must let Postgres see each client's address. This is true if the outcome of a rule
+    /// depends on that address, and also temporarily while the rules or the `tls` setting change (see
+    /// `AccessPassage`).
     public var dependsOnAddress: Bool
 
-    /// For both texts together. Every new document carries them.
+    /// The maximum combined size of `rules` and `ident`, in bytes. The size is limited because every new
+    /// version of the cluster document includes both texts.
     public static let mostBytes = 32 << 10
 
     public init(rules: String, ident: String, dependsOnAddress: Bool) {
@@ -88,20 +113,24 @@ public struct AccessPolicy: Hashable, Codable, Sendable {
     }
 }
 
-/// How far the cluster uses the agents' certificates. It moves by one stage at a time, and only when all data
-/// members are at the present one, so members of neighbouring stages must be able to replicate.
+/// The stages in which a cluster turns TLS with the built-in certificates on or off. The cluster moves one
+/// stage at a time, and only when all data members have reached the current stage. Members at adjacent stages
+/// must therefore be able to replicate from each other.
 public enum TLSStage: String, Hashable, Codable, CaseIterable, Sendable {
     case off = "off"
-    /// Each Postgres accepts TLS, and trusts the agents' authority.
+    /// Every Postgres server accepts TLS connections, and trusts the built-in certificate authority.
     case offered = "offered"
-    /// Standbys also connect by TLS, present a certificate and verify their source.
+    /// Every Postgres server accepts TLS, and standbys also connect with TLS, present a client certificate,
+    /// and verify their upstream server.
     case used = "used"
-    /// Each Postgres also refuses the replication role without a certificate.
+    /// Standbys connect with TLS, and every Postgres server refuses logins of the replication role that have
+    /// no client certificate.
     case required = "required"
 
     public var isUsed: Bool { self == .used || self == .required }
 
-    /// The next stage on the way to the wanted value; nil at its end.
+    /// Returns the next stage towards turning TLS on (if `isOn` is true) or off. Returns nil if this stage is
+    /// already the final one.
     func next(towards isOn: Bool) -> TLSStage? {
         switch self {
         case .off: isOn ? .offered : nil
@@ -113,9 +142,11 @@ public enum TLSStage: String, Hashable, Codable, CaseIterable, Sendable {
 }
 
 extension ClusterDocument {
-    /// Changes the security part, and raises its revision if that changed anything.
+    /// Applies `change` to the document's security configuration, and increments its revision if anything
+    /// changed.
     ///
-    /// - Parameter freshKey: the cluster's key, if it has none yet.
+    /// - Parameter freshKey: the master key to give the cluster if the document has no security configuration
+    ///   yet.
     mutating func secure(freshKey: String = "", _ change: (inout Security) -> Void) {
         let before = security ?? Security(key: freshKey)
         var after = before

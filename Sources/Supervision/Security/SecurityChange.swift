@@ -1,15 +1,18 @@
 import Consensus
 
-/// An operator's change to the access rules, a password or the secret. Each may be asked for twice.
+/// A change that an operator requests to the access rules, a password, or the cluster's keys. Each request
+/// can safely be sent twice.
 public enum SecurityChange: Hashable, Codable, Sendable {
-    /// Nil goes back to the default.
+    /// Replaces the access rules. A nil policy restores the default rules.
     case access(AccessPolicy?)
     case operatorPassword(String)
     case replicationPassword(String)
-    /// A new key, and a new secret where the cluster has one. In it `retired` names only `former`.
+    /// Rotates the cluster's master key, and also the cluster secret if the cluster has one. In `secret`, the
+    /// list `retired` identifies only the secret that is being replaced (`former`).
     case keys(key: String, secret: RotatedSecret?)
 
-    /// What an event says of the change. It holds no value, because everybody can read events.
+    /// The description of the change for the event history. It contains no password, key or rule, because
+    /// everybody can read events.
     fileprivate var summary: String {
         switch self {
         case .access(nil): "the access rules were reset"
@@ -24,11 +27,12 @@ public enum SecurityChange: Hashable, Codable, Sendable {
 }
 
 extension Node {
-    /// How many earlier passwords of the replication role a standby tries.
+    /// The maximum number of previous replication passwords that the cluster keeps for standbys to try.
     private static let formerPasswordLimit = 4
 
-    /// On the leader: proposes the change. It needs no open primary, because a wrong rule or password may be
-    /// what keeps the primary from opening (protocol: Security).
+    /// Handles an operator's security change on the leader, and proposes the change through Raft unless it is
+    /// refused (protocol: Security). The primary need not be accepting clients, because a wrong rule or
+    /// password may be the very reason why it is not.
     mutating func judgeSecurity(_ change: SecurityChange, _ document: ClusterDocument) -> CommandAnswer {
         if switchover.isRunning { return .tryAgain(Node.notNow("a switchover is under way")) }
         if !raft.canPropose {
@@ -50,7 +54,9 @@ extension Node {
         where policy.rules.utf8.count + policy.ident.utf8.count > AccessPolicy.mostBytes:
             return .refused("the access rules may take at most \(AccessPolicy.mostBytes) bytes")
         case .keys:
-            // A member can catch up by one secret only. A proxy that is away then needs the secret's file.
+            // A member can catch up only if it has missed at most one rotation, so a new rotation waits for
+            // the members that lack the previous one. It does not wait for an unreachable proxy-only member,
+            // which will then need a copy of the new secret file.
             let behind = (document.security?.behind ?? []).filter {
                 isReachable($0) || document.member($0)?.isProxy != true
             }
@@ -70,8 +76,9 @@ extension Node {
         SecurityStatus.laggards(members.map(\.name), away: members.filter { !isReachable($0) }.map(\.name))
     }
 
-    /// Refuses while a member may run an agent that would ignore the change. A member that this leader has
-    /// not heard counts as such an agent only in a cluster that has never used any of this.
+    /// Returns a refusal if a member may be running an agent that is too old and would ignore a change, and
+    /// nil otherwise. A member that has sent no status report to this leader is suspected of that only if the
+    /// cluster has never had a security or backup configuration.
     func olderAgentRefusal(_ document: ClusterDocument) -> CommandAnswer? {
         for member in document.servers.map(\.id) where member != me {
             guard let report = report(of: member)?.report else {
@@ -96,7 +103,8 @@ extension Node {
         switch change {
         case .access(let policy): next.begin(access: policy, freshKey: key)
         case .operatorPassword(let password):
-            // The same password is set again too, since somebody may have changed it in Postgres.
+            // The revision is incremented even if the password is unchanged. The primary then sets the
+            // password again, in case somebody has changed it directly in Postgres.
             next.credentials.operatorPassword = password
             next.secure(freshKey: key) { $0.operatorPasswordRevision += 1 }
         case .replicationPassword(let password):
@@ -124,7 +132,9 @@ extension Security {
 }
 
 extension SecurityStatus {
-    /// Names the members that a rotation has not reached, and what to do. Only one that is away may be gone.
+    /// Returns a message that lists the members that a key or password rotation has not reached (`names`),
+    /// and says what the operator can do. The message suggests removal only for the unreachable members
+    /// (`away`).
     public static func laggards(_ names: [String], away: [String]) -> String {
         var remedies: [String] = []
         if let first = names.first(where: away.contains) {

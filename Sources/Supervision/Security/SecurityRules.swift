@@ -1,6 +1,8 @@
 import Consensus
 
-// The primary ends each change of the security part when the members have taken it (protocol: Security).
+// This file has the rules by which the leader advances and completes changes of the cluster's security
+// configuration, such as turning TLS on or rotating a key. Each step waits until the members have applied the
+// previous step (protocol: Security).
 
 extension Rule {
     static let noteCertificates = primaryChange(
@@ -57,8 +59,9 @@ extension Rule {
 }
 
 extension Node {
-    /// The revision of the security part that is in force on this machine; 0 when none is known to be. A
-    /// Postgres that does not run is started with the document's.
+    /// The revision of the cluster's security configuration that is in effect on this machine, or 0 if that
+    /// is unknown. If Postgres is not running, the latest committed revision counts as in effect, because
+    /// Postgres will be started with that revision.
     var securityRevision: Int {
         guard let security = view.security else { return 0 }
         if view.isWitness { return security.revision }
@@ -71,12 +74,14 @@ extension Node {
         member == me ? securityRevision : report(of: member)?.report.securityRevision ?? 0
     }
 
-    /// The newest keys that this node has accepted, committed or not. The links to the peers use these,
-    /// because a member leaves `Security.behind` when they are on its disk, which may be before it has stored
-    /// their commit.
+    /// The security configuration in the newest Raft entry that this node has accepted, even if that entry is
+    /// not committed yet. Connections to peers use the keys from this configuration. The reason is that the
+    /// old keys of a member stop being accepted (it leaves `Security.behind`) once the new keys are on its
+    /// disk, which may be before the member has stored their commit.
     public var linkSecurity: Security? { (raft.hard.accepted ?? raft.hard.committed)?.document.security }
 
-    /// The member has the revision in force, and would come back with it after a crash.
+    /// Returns whether `member` has applied the given revision of the security configuration, and also has
+    /// the leader's newest Raft entry on disk, so that it keeps the revision after a crash.
     func hasTaken(_ revision: Int, _ member: MemberID) -> Bool {
         securityRevision(of: member) >= revision && raft.holdsNewest(member)
     }
@@ -104,7 +109,8 @@ extension Node {
         return membersWithoutPassword(document).isEmpty ? () : nil
     }
 
-    /// On the primary: the data members that are not known to have replayed its replication password.
+    /// Returns the data members that are not known to have replayed the WAL that sets the current replication
+    /// password. The result is meaningful only on the primary.
     func membersWithoutPassword(_ document: ClusterDocument) -> [MemberID] {
         let holders = document.members.filter { $0.kind == .data }.map(\.id)
         guard postgres.applied?.credentials == document.credentials, postgres.applied?.isPrimary == true,
@@ -118,7 +124,8 @@ extension Node {
         }
     }
 
-    /// Whether the member's Postgres presents an operator's certificate; nil when that is not known.
+    /// Returns whether the member's Postgres presents a certificate that the operator supplied instead of the
+    /// built-in certificate. Returns nil if that is unknown.
     func showsOwnCertificate(_ member: MemberID) -> Bool? {
         member == me ? postgres.report?.showsOwnCertificate : report(of: member)?.report.showsOwnCertificate
     }
@@ -134,7 +141,8 @@ extension Node {
 
     func securityStatus(_ document: ClusterDocument) -> SecurityStatus? {
         guard let security = document.security else { return nil }
-        // Rules that wait for the proxies are in force nowhere.
+        // New access rules that are still waiting for the proxies to be reconfigured are not in effect on any
+        // member. Requiring the next revision makes the status list every member as pending.
         let wanted = security.revision + (document.passage?.next == nil ? 0 : 1)
         return SecurityStatus(
             revision: security.revision, tls: security.tls,
