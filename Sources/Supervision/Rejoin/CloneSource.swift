@@ -1,12 +1,15 @@
 import Consensus
 
-/// The source of a clone. A standby tagged `clonefrom` is preferred, to spare the primary, and any standby to
-/// a primary with damaged pages (protocol: Rejoining).
+/// Chooses the server from which this member is cloned (docs/internals/rejoin.md: Clones). A standby tagged
+/// `clonefrom` is preferred, to keep the load off the primary. If the primary has damaged pages, any healthy
+/// standby is preferred.
 extension Node {
-    /// After this many failed clones in a row the next member is the source, and at last the primary.
+    /// The number of consecutive failed clones after which the next source is tried. The primary is tried
+    /// last.
     private static let offerLimit = 2
 
-    /// Whatever the source, the clone becomes valid only by catching up with the primary.
+    /// The server to clone from, or nil if none is known. Whichever server is used, the cloned data becomes
+    /// valid only after it has caught up with the primary.
     var cloneSource: Upstream? {
         guard let source = view.joiningUpstream else { return sourceUpstream }
         let failures = max(0, jobs.failureCount(of: .clone) - rejoin.damagedSources.count)
@@ -23,7 +26,7 @@ extension Node {
         rejoin.hasJustMetDamage(in: member, at: now) || damage(of: member) != nil
     }
 
-    /// The same connection, but to another member.
+    /// Returns a copy of the connection settings `upstream` that connects to `member` instead.
     func redirecting(_ upstream: Upstream, to member: Member) -> Upstream {
         var other = upstream
         (other.member, other.address, other.port) = (member.id, member.address, member.postgresPort)
@@ -31,8 +34,9 @@ extension Node {
         return other
     }
 
-    /// A member tagged `clonefrom` that has no report yet. A newly started agent waits at most one lease for
-    /// it.
+    /// A member tagged `clonefrom` whose first status report this agent is still waiting for, or nil if there
+    /// is no reason to wait. A newly started agent delays its clone for such a report by at most one lease
+    /// duration.
     var unheardOffer: MemberID? {
         guard let document, now - startedAt < raft.timings.lease, offeredStandby == nil else { return nil }
         return document.members.first { member in
@@ -41,7 +45,8 @@ extension Node {
         }?.id
     }
 
-    /// The nearest standby tagged `clonefrom` that holds about what the primary has.
+    /// The nearest healthy standby that is tagged `clonefrom` and is at most `maximum_lag_on_failover` behind
+    /// the primary, or nil if there is none.
     private var offeredStandby: Member? {
         guard let document, let primary = freshBeacon?.position else { return nil }
         return soundStandbys.first { member in
@@ -52,8 +57,8 @@ extension Node {
         }
     }
 
-    /// The standbys that stream on the primary's timeline, do not differ from the primary and have no known
-    /// damage, the nearest first.
+    /// The standbys that are fit to be cloned, with those in this member's region first. Each streams on the
+    /// primary's timeline, has no known damaged pages, and reports no `differences` from the primary.
     private var soundStandbys: [Member] {
         guard let document, let mine = myRecord, let primary = freshBeacon?.position else { return [] }
         let standbys = document.members.filter { member in

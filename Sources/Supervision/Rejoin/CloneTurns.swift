@@ -1,31 +1,38 @@
 import Consensus
 
-/// Which members may clone the primary now (protocol: Rejoining).
+/// The primary's queue that decides which members may clone now (docs/internals/rejoin.md: Clones).
 ///
-/// Each clone takes two walsenders and the primary's disk, so only a few run at once.
+/// Each clone uses two walsenders and loads the primary's disk, so only a few clones run at once. A member
+/// that is allowed to clone is said to have a *turn*.
 struct CloneTurns: Sendable {
+    /// A member that wants to clone, or is already cloning.
     struct Request {
         let member: MemberID
-        /// The member is in the primary region.
+        /// Whether the member is in the primary region.
         let isNear: Bool
         let isCloning: Bool
     }
 
+    /// The maximum number of concurrent clones in the primary region. All other regions together have the
+    /// same limit.
     private static let limit = 2
-    /// A member that does not use its turn within this time gives it to the next.
+    /// A member that does not start its clone within this time loses its turn and moves to the end of the
+    /// queue.
     private static let timeout = Duration.seconds(30)
 
-    /// In the order of the requests. `since` is when the member got its turn; nil while it waits.
+    /// The queue, in the order in which the members asked. `since` is when the member got its turn or was
+    /// last seen cloning, and is nil while the member waits.
     private var turns: [(member: MemberID, since: Instant?)] = []
 
-    /// The primary region has turns of its own, because a clone to another region takes long.
+    /// Updates the queue from the current requests, and returns the members that may clone now. The primary
+    /// region has its own limit, so that its members do not wait for slow clones to other regions.
     mutating func share(among requests: [Request], at now: Instant) -> [MemberID] {
         func request(of member: MemberID) -> Request? { requests.first { $0.member == member } }
         turns.removeAll { request(of: $0.member) == nil }
         for request in requests where !turns.contains(where: { $0.member == request.member }) {
             turns.append((request.member, nil))
         }
-        // A clone that has begun keeps its turn, whichever leader gave it.
+        // A running clone keeps its turn, even if an earlier leader granted that turn.
         for index in turns.indices where request(of: turns[index].member)?.isCloning == true {
             turns[index].since = now
         }
@@ -46,7 +53,8 @@ struct CloneTurns: Sendable {
 }
 
 extension Node {
-    /// On the primary: the members that may clone now.
+    /// Updates the primary's clone queue from the members' status reports, and returns the members that may
+    /// clone now.
     mutating func shareCloneTurns() -> [MemberID] {
         let asking = peers.reports.filter { heard in
             (heard.report.dataState == .cloning || heard.report.asksToCopy == true)
@@ -64,8 +72,9 @@ extension Node {
 
     var hasCloneTurn: Bool { freshBeacon?.copiers?.contains(me) ?? true }
 
-    /// Outdated data is still of use if the primary is lost, so members discard it one at a time: one in the
-    /// primary region, and one outside.
+    /// Whether this member is first in the clone queue, and so may discard its outdated data. Outdated data
+    /// is still useful if the primary is lost, so only one member in the primary region and one member
+    /// outside it discard their data at a time.
     var isNextToClone: Bool {
         guard let copiers = freshBeacon?.copiers else { return true }
         return copiers.first { isNear($0) == isNear(me) } == me

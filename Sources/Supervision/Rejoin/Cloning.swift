@@ -1,5 +1,7 @@
 import Consensus
 
+/// The rules that decide when a member clones its data directory, and when a running clone or rewind is
+/// cancelled (docs/internals/rejoin.md: Clones).
 extension Rule {
     static let callOffCopy = Rule(
         name: "call-off-copy",
@@ -14,7 +16,9 @@ extension Rule {
             guard node.hasOpenLineage, node.document?.primary?.timeline != source.timeline else {
                 return false
             }
-            // A standby or a repository goes on serving a clone, and a source that can't ends it by itself.
+            // The primary has changed, which cancels a rewind. A clone from a standby or from the backup
+            // repository can continue, and a clone whose source can no longer serve it fails without being
+            // cancelled.
             guard case .clone(let plan) = job.order else { return true }
             return job.isWaiting || !node.isReachable(source.member)
                 || plan.systemIdentifier != node.document?.systemIdentifier
@@ -93,12 +97,14 @@ extension Rule {
 }
 
 extension Node {
-    /// The data record says that this is a standby's valid data.
+    /// Whether the state file says that the data directory holds the valid data of a standby, and that nobody
+    /// promoted or started it by hand.
     var isKnownStandby: Bool {
         store.data.state == .valid && store.data.intent == .standby && store.data.isStray != true
     }
 
-    /// The data record for a clone. It keeps what is known of where the old data diverged.
+    /// The data record to write to the state file before a clone. It includes the position where the old data
+    /// diverged from the cluster's history, if that is known.
     var cloningRecord: DataRecord {
         var record = store.data
         record.state = .cloning
@@ -136,7 +142,9 @@ extension Node {
         becomeJoining(afterCopySince: begun)
     }
 
-    /// A copy that began before the cluster took over another history must be compared like any other data.
+    /// Marks the data as `joining` (catching up) after a clone or rewind that started at `begun`. If the
+    /// cluster has adopted a different WAL history since then, the data is also marked as unproven, so that
+    /// its WAL is compared with the upstream server's before it streams.
     mutating func becomeJoining(afterCopySince begun: Instant) {
         rejoin.copied()
         var record = store.data

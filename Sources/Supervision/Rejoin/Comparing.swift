@@ -1,8 +1,9 @@
 import Consensus
 
-// Data that may come from another history is compared with the upstream's WAL before it streams, is rewound
-// or counts as valid. Otherwise a member would append one history's WAL to the other's data
-// (protocol: Comparing histories).
+// This file handles *unproven* data: data that may come from a different WAL history than its timeline number
+// suggests. Its WAL is compared with the upstream server's WAL before the member streams, is rewound or
+// counts as valid. Otherwise the member could apply the WAL of one history to the data of another
+// (docs/internals/identity.md: Comparing histories).
 
 extension Rule {
     static let acceptProven = Rule(
@@ -33,7 +34,9 @@ extension Rule {
             var record = node.cloningRecord
             if let found = node.currentComparison, found.isDifferent || record.divergence == nil {
                 record.divergence = found.shared.map { Divergence(fork: $0, end: found.own) }
-                // The clone then keeps the whole of the newest timeline, or else the old data directory.
+                // No common position is known, so the data is marked as stray (changed outside the cluster's
+                // history). The clone then saves all WAL of the newest timeline, or else keeps the old data
+                // directory.
                 if found.shared == nil { record.isStray = true }
             }
             return .giveUp(record, node.historyMismatch ?? "")
@@ -56,11 +59,13 @@ extension Rule {
 }
 
 extension Node {
-    /// A result that allows nothing is replaced after this time, since the upstream may have changed.
+    /// How long the result of a comparison stays current. If the member is still waiting after this time, the
+    /// WAL is compared again, because the upstream server may have changed.
     private static let comparisonLife = Duration.seconds(2)
 
-    /// Unproven data needs a proof, and so does each new stream from a source, which may have been replaced
-    /// or restored. Unproven data that is cloned in any case needs none.
+    /// Whether the local WAL must be compared with the upstream server's WAL. This is required for unproven
+    /// data, unless that data will be cloned anyway. It is also required each time the leader of a standby
+    /// cluster starts to stream from the source cluster, which may have been replaced or restored.
     fileprivate var needsProof: Bool {
         guard store.data.unproven != nil || followsSourceAsLeader, postgres.report?.gate == .closed else {
             return false
@@ -68,7 +73,9 @@ extension Node {
         return store.data.state == .valid && store.data.isStray != true || !hasDiverged || isWorthRewinding
     }
 
-    /// While a standby still replays, the end of its files can only prove that the WAL is the same.
+    /// The end of the local WAL for the comparison. While the standby is still replaying, this is an upper
+    /// bound read from the WAL files. A comparison at that bound can prove that the WAL is the same, but not
+    /// that it differs.
     private var comparedEnd: Position? { walEnd ?? postgres.report?.endInFiles }
 
     fileprivate var comparisonPlan: WALComparisonPlan? {
@@ -86,7 +93,8 @@ extension Node {
         return last.result
     }
 
-    /// A server that is not on the cluster's timeline says nothing about the cluster's history.
+    /// Whether the other server in `comparison` was on the cluster's current timeline. A comparison with a
+    /// server on another timeline proves nothing about the cluster's history.
     private func isOfThisHistory(_ comparison: WALComparison) -> Bool {
         comparison.theirs.timeline == view.primary?.timeline
     }
@@ -96,16 +104,19 @@ extension Node {
         return found.hasAllOfOwn && found.own == comparedEnd && isOfThisHistory(found)
     }
 
-    /// Whether the rules that go by timeline numbers may now rewind this member, or let it stream.
+    /// Whether the comparison allows the ordinary rules, which look only at timeline numbers and LSNs, to
+    /// rewind this member or to let it stream.
     fileprivate var mayActOnNumbers: Bool {
         guard let found = currentComparison else { return false }
-        // A source that has removed the WAL refuses the stream, and its error is reported.
+        // The leader of a standby cluster may try to stream even if the source cluster has removed the WAL to
+        // compare. The source then refuses the stream, and the agent reports the source's error.
         guard store.data.unproven != nil else { return !found.isDifferent && !found.isOtherBehind }
         return found.isConfirmed && isOfThisHistory(found) && hasDiverged && !found.hasAllOfTheirs
     }
 
-    /// Why the data must be cloned again. The valid data of a standby cluster's leader is kept instead: it
-    /// may be the last copy of what the source has lost.
+    /// The reason why the comparison requires a new clone, or nil if it does not. The valid data of a standby
+    /// cluster's leader is never discarded for this reason, because it may be the last copy of data that the
+    /// source cluster has lost.
     fileprivate var historyMismatch: String? {
         guard needsProof, walEnd != nil, let found = currentComparison, isOfThisHistory(found),
             store.data.state != .valid, !mayActOnNumbers, !found.hasAllOfTheirs
@@ -120,7 +131,8 @@ extension Node {
             + "number is the same. \(me) will be cloned again"
     }
 
-    /// Why this leader of a standby cluster does not stream from a source that looks right by its numbers.
+    /// The message that explains why this leader of a standby cluster does not stream: the source cluster has
+    /// the expected timeline number but different WAL. Nil if no such mismatch was found.
     var sourceMismatch: String? {
         guard store.data.state == .valid, !isStreaming, let found = rejoin.comparison?.result,
             found.isDifferent,
@@ -139,7 +151,8 @@ extension Node {
         rejoin.compared(result, by: plan, at: now)
     }
 
-    /// Called when the cluster has taken over a history that need not continue its own.
+    /// Marks the local data as unproven, so that its WAL is compared before further use. It is called when
+    /// the cluster has adopted a WAL history that may not be a continuation of its previous history.
     mutating func doubtOwnHistory() {
         rejoin.historyChanged(at: now)
         var record = store.data

@@ -1,6 +1,7 @@
 import Consensus
 
-// A standby tagged `delay` keeps its distance through restarts and failovers (protocol: Delayed standbys).
+// This file handles a standby tagged `delay`, which replays WAL a fixed time after the primary. The rules
+// preserve that delay across restarts and failovers (docs/internals/rejoin.md: Delayed standbys).
 
 extension Rule {
     static let stopBeforeFork = Rule(
@@ -36,10 +37,12 @@ extension Rule {
 }
 
 extension Node {
-    /// A fresh copy has no past to keep, and would not stream for as long as the delay lasts.
+    /// The replay delay to apply, or nil for none. Newly cloned or rewound data is not delayed until it is
+    /// valid: it has no older state to preserve, and it would not start streaming until the delay had passed.
     var replayDelay: Duration? { rejoin.isFreshCopy ? nil : settings.replayDelay }
 
-    /// A forced quorum has left no other member to promote.
+    /// Whether `matriarch quorum force` has left this member as the only one that can be promoted, or has
+    /// named it as the target.
     var isLastResort: Bool {
         guard let document, let override = document.pendingOverride, override.kind == .quorum else {
             return false
@@ -48,15 +51,18 @@ extension Node {
         return (override.target.map { [$0] } ?? able) == [me]
     }
 
-    /// This delayed standby receives nothing, and that is in order.
+    /// Whether this is a delayed standby that still has local WAL to replay. Postgres does not stream until
+    /// that WAL is replayed, so receiving no WAL is normal in this state.
     var isWorkingOffDelay: Bool {
         replayDelay != nil && postgres.state == .standby && postgres.report?.hasBacklog == true
     }
 
-    /// Whether the timelines of the local WAL mean what the document says.
+    /// Whether the timeline numbers in the local WAL refer to the same timelines as in the cluster document.
     private var hasKnownHistory: Bool { store.data.isStray != true && store.data.lostBranches == nil }
 
-    /// Where the history leaves each former timeline.
+    /// The positions at which the cluster's history left each earlier timeline. Before a delayed standby
+    /// starts, the agent moves any local WAL past these positions out of pg_wal. The list is empty if this
+    /// standby is not delayed, or its timelines may not be the cluster's.
     var forksToCut: [Position] {
         guard replayDelay != nil, hasKnownHistory, let document else { return [] }
         return document.activeLineages.compactMap { lineage in
@@ -64,7 +70,9 @@ extension Node {
         }
     }
 
-    /// Paused replay passes no fork.
+    /// Whether this delayed standby may be about to replay WAL past the point where the cluster's history
+    /// left its timeline, which would make a rewind necessary. It is false while replay is paused, because
+    /// paused replay can't pass that point.
     fileprivate var isHeadingPastFork: Bool {
         guard isWorkingOffDelay, hasKnownHistory, hasPrimaryBeacon, let report = postgres.report,
             report.gate == .closed, !isReplayPaused,

@@ -1,5 +1,10 @@
 import Consensus
 
+/// The rules that make a standby stream from the right upstream server (docs/internals/rejoin.md: Rejoining).
+///
+/// The *gate* is a file that the walreceiver needs in order to connect. The agent closes the gate to stop
+/// replication, and waits until the end of the local WAL is known (`settled`). It then decides whether the
+/// standby can stream.
 extension Rule {
     static let awaitStandby = Rule(
         name: "await-standby", why: "Postgres must be running as a standby before it can follow the primary.",
@@ -143,7 +148,7 @@ extension Rule {
 }
 
 extension Node {
-    /// Data that Postgres can be started on as a standby.
+    /// Whether the data directory is in a state in which the agent may start Postgres as a standby.
     var hasUsableData: Bool {
         guard store.data.state == .valid || store.data.state == .joining, postgres.report?.unusable == nil,
             postgres.report?.isTorn != true, !holdsOtherSystem
@@ -151,7 +156,8 @@ extension Node {
         return !waitsToReopen
     }
 
-    /// The last primary does not start as a standby while it may be about to start as primary again.
+    /// Whether this member was the last primary and may be about to start as the primary again, without a
+    /// promotion. While that is possible, the agent does not start Postgres as a standby.
     private var waitsToReopen: Bool {
         guard isPrimaryOnRecord, hasOpenLineage, let primary = view.primary,
             store.data.frozenTerm <= primary.epoch, isSureOfItsWAL, unfit == nil
@@ -161,25 +167,29 @@ extension Node {
         return raft.leader == nil && now - max(raft.lastHeard, startedAt) < raft.timings.promise * 3
     }
 
-    /// The standby follows the desired member and timeline, so a new name or address needs no closed gate.
+    /// Whether the standby already follows the desired member and timeline. If so, its application name or
+    /// the upstream address can be changed without first stopping replication to check the end of the local
+    /// WAL.
     var followsDesiredHistory: Bool {
         guard let desired = desiredUpstream else { return false }
         guard let followed = postgres.followed else { return isFoundStreaming(from: desired) }
-        // Another host of a source may have other WAL under the same timeline number.
+        // In a standby cluster the host must match too, because another host of the source cluster may have
+        // different WAL under the same timeline number.
         let isSameHost = followed.address == desired.address && followed.port == desired.port
         return followed.timeline == desired.timeline && followed.member == desired.member
             && (isSameHost || desired.foreignParameters == nil)
     }
 
-    /// The primary has removed the WAL that this standby needs next. Streaming was tried first, because the
-    /// local WAL may reach further than replay did.
+    /// Whether the primary has removed the WAL that this standby needs next. This is true only after an
+    /// attempt to stream has failed, because the local WAL may extend beyond the replay position.
     var isWALRemoved: Bool {
         health.isCutOff && postgres.report?.gate == .closed && missingWAL != nil && isSourceReachable
             && !isReplayPaused
     }
 
-    /// The primary's oldest WAL position, when that is past the end of the local WAL and nothing arrives. Nil
-    /// behind a relay, which may still have the gap.
+    /// The LSN of the primary's oldest WAL, if this standby is not streaming and its local WAL ends before
+    /// that LSN; otherwise nil. It is also nil if the upstream server is a cascading standby, which may still
+    /// have the missing WAL.
     var missingWAL: LSN? {
         guard postgres.report?.streaming == false, hasPrimaryBeacon,
             let oldest = freshBeacon?.slots?.oldestLog,
@@ -200,11 +210,14 @@ extension Node {
         return settled.lsn > theirs.lsn
     }
 
+    /// Whether the data is catching up after a clone or rewind, Postgres runs as a standby, and no foreground
+    /// operation is in progress.
     var isJoiningAtRest: Bool {
         store.data.state == .joining && jobs.foreground == nil && postgres.state == .standby
     }
 
-    /// The standby streams, and has reached a position that the primary had after the clone or rewind.
+    /// Whether the standby is streaming and has reached a WAL position that the primary reported after the
+    /// clone or rewind.
     var hasCaughtUp: Bool {
         guard let mark = rejoin.mark, let report = postgres.report, report.streaming, streamsAsDesired,
             let position = report.position, position.timeline == mark.position.timeline
@@ -212,8 +225,9 @@ extension Node {
         return position.lsn >= mark.position.lsn
     }
 
-    /// Notes when this standby follows a live primary and receives nothing. No other member can see
-    /// that its password, or the primary's pg_hba, keeps it out.
+    /// Records whether this standby follows a running primary but receives no WAL. The standby must detect
+    /// this itself, because no other member can see that a wrong password or the primary's pg_hba.conf blocks
+    /// its connection.
     mutating func watchStream() {
         let isMissed =
             postgres.state == .standby && postgres.followed != nil && !isHeldFrozen && hasPrimaryBeacon
@@ -229,12 +243,14 @@ extension Node {
 
     public var isStreaming: Bool { postgres.report?.streaming ?? false }
 
-    /// Where this standby should stream from, and under which name.
+    /// The server from which this standby should stream and the application name that it should use, or nil
+    /// if no upstream server is known.
     var desiredUpstream: Upstream? {
         sourceUpstream ?? (store.data.state == .valid ? view.upstream : view.joiningUpstream)
     }
 
-    /// The standby is set to the desired upstream and name, by this agent's order or as found at its start.
+    /// Whether the standby is set up with the desired upstream server and application name. Either this agent
+    /// configured it so, or the agent found it already streaming that way at startup.
     var streamsAsDesired: Bool {
         guard let desired = desiredUpstream, let report = postgres.report, report.gate == .open else {
             return false
@@ -243,8 +259,9 @@ extension Node {
         return isFoundStreaming(from: desired) && report.streamingName == desired.applicationName
     }
 
-    /// Whether Postgres streams from this address on this timeline, which an agent can see without having
-    /// ordered it. The application name may be outdated.
+    /// Whether Postgres reports that it streams from the address and timeline of `upstream`. This works even
+    /// if the stream was set up before this agent started. The application name is not checked, and may be
+    /// outdated.
     func isFoundStreaming(from upstream: Upstream) -> Bool {
         guard let report = postgres.report, report.streaming else { return false }
         return report.streamingFrom == "\(upstream.address):\(upstream.port)"

@@ -1,7 +1,8 @@
 import Consensus
 
-// A standby whose replay an operator has paused may hold the last copy of something, so it stays as it is
-// (protocol: Paused replay).
+// This file handles a standby on which an operator has paused WAL replay. Such a standby may hold the last
+// copy of data that was deleted on the primary, so the agent leaves its data unchanged
+// (docs/internals/rejoin.md: Paused replay).
 
 extension Rule {
     static let resumeReplay = Rule(
@@ -18,7 +19,8 @@ extension Rule {
 extension Node {
     var isReplayPaused: Bool { postgres.report?.isReplayPaused == true }
 
-    /// The refusal of a command that would replace the data of these members, or let them replay.
+    /// Returns a refusal if WAL replay is paused on any of `members`, and nil otherwise. Commands that would
+    /// replace the data of these members, or make them replay WAL, call this first.
     func refusalToEndPause(of members: [MemberID]) -> CommandAnswer? {
         members.first { $0 == me ? isReplayPaused : report(of: $0)?.report.isReplayPaused == true }.map {
             .refused("WAL replay is paused on \($0): first run pg_wal_replay_resume() on \($0)")

@@ -1,30 +1,42 @@
 import Consensus
 
-/// What a member remembers while its data is cloned, rewound or catching up (protocol: Rejoining).
+/// The in-memory state that a member keeps while its data is cloned, rewound or catching up with the primary
+/// (docs/internals/rejoin.md: Rejoining).
+///
+/// After a clone or rewind the data is in the state `joining`. It becomes `valid`, and so may be promoted,
+/// once it has caught up.
 struct Rejoin: Sendable {
-    /// A position that the primary had after the clone or rewind. The data is valid once it reaches this
-    /// mark.
+    /// The catch-up target: a WAL position that the primary reported after the clone or rewind, and the Raft
+    /// term of that report. The data becomes valid once it reaches this position. Nil until such a report
+    /// arrives.
     private(set) var mark: (term: Term, position: Position)?
-    /// This agent wrote "rewinding" into the data record, and no byte of the data has changed yet.
+    /// Whether this agent has recorded the state `rewinding` in its state file, but the rewind has not
+    /// changed any data yet.
     private(set) var isRewindAhead = false
-    /// This agent has cloned or rewound the data, which is not valid yet.
+    /// Whether this agent has cloned or rewound the data, and the data has not become valid yet.
     private(set) var isFreshCopy = false
-    /// The members in whose data a clone has met damaged pages, since this member last had data.
+    /// The members on which a clone found damaged pages, since this member last finished a clone or rewind.
     private(set) var damagedSources: [MemberID] = []
-    /// The files of those clones. They are reported for a while, so that their owners check them.
+    /// The damaged files that clones found on their sources, and the time until which this member reports
+    /// them, so that the source members check those files. Nil if no clone has found damage.
     private var damage: (files: [String], until: Instant)?
-    /// `Node.ownReplayLag` when WAL was last fetched for this copy.
+    /// How many bytes the local replay was behind the primary (`Node.ownReplayLag`) when WAL was last
+    /// fetched. Nil if the lag was unknown, or no WAL was fetched since the last clone or rewind.
     private(set) var lagAtFetch: UInt64?
-    /// The last comparison of the local WAL with an upstream's. It has no plan if the leader made it for a
-    /// demotion.
+    /// The last comparison of the local WAL with an upstream server's WAL, or nil if there is none. `plan` is
+    /// nil if the leader made the comparison while demoting the cluster to a standby cluster.
     private(set) var comparison: (result: WALComparison, plan: WALComparisonPlan?, at: Instant)?
-    /// When this agent learned that the cluster has taken over another history.
+    /// When this agent learned that the cluster has adopted a different WAL history, or nil if it has not
+    /// seen such a change.
     private var historyChangedAt: Instant?
-    /// On the primary. The turns outlive a term, as the clones do.
+    /// The queue of members that want to clone, used while this member is the primary. The queue is kept
+    /// across Raft terms, because running clones continue across terms too.
     var cloneTurns = CloneTurns()
 
-    /// Keeps the first position that is heard in each term and on each timeline while the data is joining.
-    /// The source of a standby cluster changes its timeline within a term.
+    /// Sets the catch-up target `mark` from a beacon, the description of the primary that comes with each
+    /// heartbeat. While the data is joining, the first position reported in each term and on each timeline is
+    /// kept. The timeline is checked too, because the server that a standby cluster replicates from can
+    /// change its timeline within a term.
     mutating func heard(_ beacon: Beacon, whileJoining isJoining: Bool) {
         guard isJoining else { return mark = nil }
         guard beacon.isSource, let position = beacon.position,
@@ -38,20 +50,26 @@ struct Rejoin: Sendable {
         damage = (damagedFiles(at: now).filter { !files.contains($0) } + files, now + .seconds(120))
     }
 
-    /// Empty once the owners have had the time to report the damage themselves.
+    /// Returns the damaged files that recent clones found on their sources. The list is empty once the source
+    /// members have had time to report the damage themselves.
     func damagedFiles(at now: Instant) -> [String] {
         damage.flatMap { now < $0.until ? $0.files : nil } ?? []
     }
 
-    /// Afterwards the source's own report counts, which also tells of a repair.
+    /// Whether a clone found damaged pages on `source`, and the damage is still being reported by this
+    /// member. After that period callers rely on the source's own status report, which also shows when the
+    /// damage is repaired.
     func hasJustMetDamage(in source: MemberID, at now: Instant) -> Bool {
         damagedSources.contains(source) && damage.map { now < $0.until } == true
     }
 
-    /// Whether an order that began then was planned for the cluster's present history.
+    /// Whether an operation that started at `begun` started after the last change of the cluster's WAL
+    /// history, and so was planned for the current history.
     func isSinceHistoryChange(_ begun: Instant) -> Bool { historyChangedAt.map { begun >= $0 } ?? true }
 
-    /// A rewind that has not begun was justified by the former history, so it becomes a clone.
+    /// Records that the cluster has adopted a different WAL history, and forgets everything that was based on
+    /// the old one. A rewind that has not started was planned for the old history, so the data is cloned
+    /// instead.
     mutating func historyChanged(at now: Instant) {
         (historyChangedAt, comparison, isRewindAhead, mark) = (now, nil, false, nil)
     }

@@ -1,23 +1,28 @@
 import Consensus
 
-/// The backup from which a member is cloned (protocol: Clones from the repository).
+/// The backup in the repository from which a member is cloned (docs/internals/rejoin.md: Clones from the
+/// repository).
 public struct CloneBackup: Hashable, Codable, Sendable {
     public var policy: BackupPolicy
     public var label: String
-    /// Less data is cloned from the member.
+    /// The minimum size of the source's data, in bytes, for which the backup is used. Smaller data is cloned
+    /// directly from the source member.
     public var leastBytes: UInt64
 }
 
+/// The parameters of an operation that fetches WAL segments for a standby, from a backup repository or from
+/// the primary.
 public struct WALFetchPlan: Hashable, Codable, Sendable {
-    /// The repositories, in the order in which they are tried.
+    /// The backup repositories to read, in the order in which they are tried.
     public var policies: [BackupPolicy]
-    /// The primary, which has the timeline history.
+    /// The connection to the primary, which supplies the timeline history.
     public var source: Upstream
-    /// Where the local WAL ends.
+    /// The position where the local WAL ends.
     public var end: Position
-    /// Where the primary's WAL begins.
+    /// The LSN of the oldest WAL that the primary still has.
     public var oldest: LSN
-    /// Set while Postgres still replays: the primary's position. Its complete segments are fetched too.
+    /// The primary's current LSN, up to which the primary's complete segments are fetched too. It is nil
+    /// unless the WAL is fetched in advance, while the local Postgres is still replaying.
     public var newest: LSN?
 }
 
@@ -30,7 +35,9 @@ extension Rule {
         action: { node in
             guard node.postgres.report?.hasReplayedAll == true else { return .wait(node.unsettledReason) }
             guard node.store.data.state == .joining else {
-                // Its WAL grows behind a closed gate, so it must not answer a freeze with a position.
+                // Fetching makes the local WAL grow although the walreceiver is blocked (the gate is closed).
+                // A failover assumes that the WAL of such a standby is fixed. So the data is first marked as
+                // `joining`, which keeps this member from reporting a WAL position to a failover.
                 var record = node.store.data
                 record.state = .joining
                 return .write(record)
@@ -41,8 +48,11 @@ extension Rule {
 }
 
 extension Node {
-    /// After so many failures to fetch WAL in a row, the repository is left alone for so long.
+    /// After `fetchLimit` consecutive failures to fetch WAL, the backup repository is not used for the
+    /// duration `repositoryRest`.
     private static let (fetchLimit, repositoryRest) = (3, Duration.seconds(600))
+    /// The data size, in bytes, from which a clone uses the backup repository even if the repository is not
+    /// the preferred source.
     private static let largeBytes: UInt64 = 1 << 30
 
     private var fetchFailure: String? {
@@ -64,7 +74,7 @@ extension Node {
         return WALFetchPlan(policies: repositoriesToRead, source: source, end: end, oldest: oldest)
     }
 
-    /// The soundest comes first.
+    /// The backup repositories from which this member may read, with the healthiest repository first.
     var repositoriesToRead: [BackupPolicy] {
         guard settings.usesRepository, let document else { return [] }
         let ranks = document.repositories.sorted { one, _ in one == document.soundestRepository }

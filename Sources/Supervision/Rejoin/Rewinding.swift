@@ -1,5 +1,7 @@
 import Consensus
 
+/// The rules for a member whose WAL has diverged from the cluster's timeline history. The member is rewound
+/// with pg_rewind if possible, and cloned otherwise (docs/internals/rejoin.md: Rewinding).
 extension Rule {
     static let stopForRewind = Rule(
         name: "stop-for-rewind", why: "pg_rewind needs a data directory that was shut down cleanly.",
@@ -70,9 +72,12 @@ extension Rule {
 }
 
 extension Node {
-    /// After this many failed rewinds in a row that changed nothing, the data is cloned instead.
+    /// The number of consecutive rewinds that may fail without changing any data. After that many failures
+    /// the data is cloned instead.
     private static let rewindLimit = 3
 
+    /// Whether the local WAL contains records that are not part of the cluster's history. This is decided
+    /// only while the gate is closed, which means that the walreceiver can't connect and the WAL can't grow.
     var hasDiverged: Bool {
         guard postgres.report?.gate == .closed, let end = walEnd, let document, !isPastSourceHistory else {
             return false
@@ -84,8 +89,9 @@ extension Node {
         }
     }
 
-    /// The end of the local WAL, without a trailing partial record. Such a record is part of no history: the
-    /// primary died while sending it, and the next primary never had the rest.
+    /// The end of the local WAL without a trailing partial record, or nil while the end is not known. A
+    /// partial record belongs to no history: the old primary died while sending it, and the next primary
+    /// never received the rest.
     var walEnd: Position? {
         guard let settled = postgres.report?.settled else { return nil }
         guard postgres.report?.hasReplayedAll == true, let whole = postgres.report?.replayed else {
@@ -94,7 +100,9 @@ extension Node {
         return Position(timeline: settled.timeline, lsn: min(whole, settled.lsn))
     }
 
-    /// The local WAL goes past the fork, perhaps only by a partial record. Only replay can tell.
+    /// Whether the agent must wait for replay before it knows if the local WAL has diverged. The local WAL
+    /// extends past the point where the cluster's history left this timeline, but the excess may be only a
+    /// partial record.
     var awaitsReplay: Bool {
         guard let report = postgres.report, report.gate == .closed, report.state == .standby,
             !report.hasReplayedAll,
@@ -104,20 +112,25 @@ extension Node {
             && document.standing(of: Position(timeline: settled.timeline, lsn: replayed)) == .ancestor
     }
 
-    /// Nil for stray data, whose WAL only seems to be on one of the cluster's timelines.
+    /// Where the local WAL diverged from the cluster's history, or nil if no such point is known. It is also
+    /// nil for data that was promoted or started by hand, whose WAL only appears to be on one of the
+    /// cluster's timelines.
     var divergence: Divergence? {
         guard store.data.isStray != true, let walEnd else { return nil }
         return document?.divergence(of: walEnd, knowing: store.data.lostBranches ?? [])
     }
 
-    /// The role of a source gets its right to read files when that site is promoted.
+    /// Whether pg_rewind can be used. A standby cluster can use it only if it was demoted from a primary
+    /// cluster: pg_rewind reads files on the source cluster, and the replication role there is granted that
+    /// privilege when the source cluster is promoted.
     fileprivate var mayRewind: Bool { !view.followsSource || followsAfterDemotion }
 
     var isWorthRewinding: Bool {
         guard let divergence, jobs.failureCount(of: .rewind) < Node.rewindLimit, mayRewind else {
             return false
         }
-        // Postgres tells histories apart by the numbers of their timelines.
+        // Postgres distinguishes histories only by timeline number. So WAL on an abandoned branch can't be
+        // rewound if the cluster's history uses the same timeline number.
         return !isOnLostBranch(divergence.end) || document?.lineage(divergence.end.timeline) == nil
     }
 
@@ -127,8 +140,10 @@ extension Node {
         return record
     }
 
-    /// The primary has a checkpoint on its own timeline. Before that, pg_rewind takes a newly promoted
-    /// primary to be on the old timeline still. Of another site only the rewind itself can ask that.
+    /// Whether the primary is reachable and has completed a checkpoint on its current timeline. Before that
+    /// checkpoint, pg_rewind assumes that a newly promoted primary is still on the old timeline. In a standby
+    /// cluster the primary belongs to another cluster, so the checkpoint is checked later, by the rewind
+    /// operation itself.
     var hasCheckpointedSource: Bool {
         if view.followsSource { return isSourceReachable && sourcePrimary != nil }
         return isSourceReachable && freshBeacon?.checkpointTimeline == document?.primary?.timeline
@@ -138,7 +153,9 @@ extension Node {
         view.followsSource ? sourcePrimary.flatMap { document?.upstream(at: $0) } : view.joiningUpstream
     }
 
-    /// Planned from the newest document: the primary may have changed since the data record was written.
+    /// The plan for pg_rewind, or nil if the source or the point of divergence is unknown. The plan is built
+    /// from the latest cluster document, because the primary may have changed since the rewind was recorded
+    /// in the state file.
     var rewindPlan: RewindPlan? {
         guard let source = rewindSource, let document, let system = document.systemIdentifier,
             let end = store.data.divergence?.end,
@@ -156,8 +173,8 @@ extension Node {
         guard store.data.state == .rewinding else { return }
         switch outcome.result {
         case .done, .promoted, .secured: becomeJoining(afterCopySince: begun)
-        // After a failure that changed nothing, the data is checked again from the start. What is known of
-        // its branch still holds.
+        // A failed rewind has changed no data, so the rules examine the data again from the start. The record
+        // of abandoned branches (`lostBranches`) is still correct and is kept.
         case .failed:
             rejoin.copied()
             var record = store.data

@@ -1,3 +1,5 @@
+/// The rules for a data directory that the agent must not use: one that is unusable, or one that belongs to
+/// another database system.
 extension Rule {
     static let unusableData = Rule(
         name: "unusable-data", why: "An unusable data directory is left alone until an operator acts.",
@@ -29,8 +31,9 @@ extension Node {
             + "\(known))"
     }
 
-    /// Marks data that was promoted by hand or started without the agent. It may hold different WAL under a
-    /// timeline number that the cluster later gives to another promotion.
+    /// Marks the data as stray, meaning that Postgres was promoted by hand or started without the agent.
+    /// Stray data is cloned again, because it may hold different WAL under a timeline number that the cluster
+    /// later assigns to another promotion.
     mutating func noteStray(_ reason: String) {
         var record = store.data
         record.isStray = true

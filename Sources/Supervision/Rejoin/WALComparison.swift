@@ -1,36 +1,44 @@
-/// The WAL of one server, described by the numbers of its timelines.
+/// The WAL history of one server: where its WAL ends, and the timeline switches that lead there.
 public struct WALHistory: Hashable, Sendable {
     public var end: Position
-    /// The history of the timeline of `end`, oldest first.
+    /// The timeline switches that led to the timeline of `end`, oldest first.
     public var forks: [TimelineFork]
 
     public init(end: Position, forks: [TimelineFork]) { (self.end, self.forks) = (end, forks) }
 
-    /// Each timeline with the fork that began it and the LSN where this WAL leaves it, newest first.
+    /// One entry for each timeline of this history, newest first. `begin` is the switch that started the
+    /// timeline (nil for the oldest), and `end` is the last position of this history on that timeline.
     fileprivate var stretches: [(begin: TimelineFork?, end: Position)] {
         let ends = forks.map { Position(timeline: $0.parent, lsn: $0.lsn) } + [end]
         return zip([nil] + forks, ends).reversed().map { ($0, $1) }
     }
 }
 
-/// How much of the local WAL another server has, byte for byte (protocol: Comparing histories).
+/// The result of comparing the local WAL with another server's WAL, byte for byte
+/// (docs/internals/identity.md: Comparing histories).
 ///
-/// Two servers can promote to the same timeline number at the same LSN, or continue one timeline separately.
-/// So the numbers only say where to look, and the content decides.
+/// Two servers can be promoted to the same timeline number at the same LSN, or can continue one timeline
+/// independently. So the timeline numbers only select the positions to compare, and the WAL content decides
+/// whether the histories match.
 public struct WALComparison: Hashable, Codable, Sendable {
-    /// After so many timelines with different content, the search for the fork is given up.
+    /// The maximum number of timelines that are compared in the search for the point where the two histories
+    /// diverged.
     private static let mostTimelines = 4
 
-    /// Where the local WAL and the other server's WAL ended when they were compared.
+    /// Where the local WAL (`own`) and the other server's WAL (`theirs`) ended at the time of the comparison.
     public let own: Position
     public let theirs: Position
-    /// Both servers have the same WAL up to here. Nil when no such position was found.
+    /// The position up to which both servers have the same WAL, or nil if no such position was found.
     public private(set) var shared: Position?
-    /// The content differs at a position that the timeline numbers call common to both.
+    /// Whether the WAL content differs at a position that both servers should share according to their
+    /// timeline numbers. It is also true if the servers have no timeline in common.
     public private(set) var isDifferent = false
 
-    /// - Parameter isSameBefore: compares the last bytes before a position on both servers. It returns nil
-    ///   when one of them has removed that WAL.
+    /// Compares the two histories at the end of each common timeline, newest first, until the content
+    /// matches.
+    ///
+    /// - Parameter isSameBefore: Returns whether the last WAL bytes before a position are equal on both
+    ///   servers, or nil if either server has removed that WAL.
     public init(own: WALHistory, theirs: WALHistory, isSameBefore: (Position) throws -> Bool?) rethrows {
         (self.own, self.theirs) = (own.end, theirs.end)
         let others = theirs.stretches
@@ -51,17 +59,20 @@ public struct WALComparison: Hashable, Codable, Sendable {
         }
     }
 
-    /// The content confirms what the timeline numbers say, including where the two histories part.
+    /// Whether the WAL content confirms the timeline numbers: both servers have the same WAL at the last
+    /// position that the numbers show as common.
     public var isConfirmed: Bool { shared != nil && !isDifferent }
-    /// The other server has all of the local WAL.
+    /// Whether the other server has all of the local WAL.
     public var hasAllOfOwn: Bool { isConfirmed && shared?.lsn == own.lsn }
-    /// The other server has yet to reach the end of the local WAL, and may write something else up to there.
+    /// Whether the other server is on the same timeline but has not reached the end of the local WAL. That
+    /// server may still write different WAL up to that position.
     public var isOtherBehind: Bool { theirs.timeline == own.timeline && theirs.lsn < own.lsn }
-    /// The local WAL includes all of the other server's.
+    /// Whether the local WAL includes all of the other server's WAL.
     public var hasAllOfTheirs: Bool { isConfirmed && shared?.lsn == theirs.lsn }
 }
 
-/// The order to compare the local WAL, which ends at `own`, with the WAL of `upstream`.
+/// The parameters of an operation that compares the local WAL, which ends at `own`, with the WAL of
+/// `upstream`.
 public struct WALComparisonPlan: Hashable, Codable, Sendable {
     public var upstream: Upstream
     public var own: Position

@@ -1,14 +1,20 @@
 import Consensus
 
-/// How long writes are expected to stop (docs/internals/replay.md: The expected time).
+/// Estimates how long clients can't write during a failover or a switchover (docs/internals/replay.md: The
+/// expected time).
 extension Node {
-    /// The election, the freeze and the promotion of a member that has nothing to replay.
+    /// The expected time for the election, for stopping replication on the standbys, and for promoting a
+    /// member that has no WAL left to replay.
     private static let takeoverTime = Duration.milliseconds(300)
-    /// The shutdown of an idle Postgres, and what each session adds to it.
+    /// The expected time to shut down an idle Postgres (`stopTime`), and the time that each client session
+    /// adds to the shutdown (`sessionTime`).
     private static let (stopTime, sessionTime) = (Duration.milliseconds(150), Duration.milliseconds(5))
 
+    /// Returns the expected write downtime of a failover to `successor` after the members in `lost` have
+    /// failed.
     func downtime(until successor: MemberID, without lost: [MemberID]) -> Duration {
-        // Replay goes on while the lease runs out.
+        // The successor replays WAL while the old primary's lease expires, so only the longer of the two
+        // times counts.
         firstCommit(
             of: successor, promotedAfter: max(raft.timings.promise, replayTime(of: successor)), without: lost)
     }
@@ -18,7 +24,9 @@ extension Node {
         return firstCommit(of: target, promotedAfter: max(stop, replayTime(of: target)), without: [])
     }
 
-    /// A standby acknowledges the successor's commits only when it has replayed its own backlog.
+    /// Returns the expected time until `successor` completes its first commit, if its takeover starts after
+    /// `delay`. With synchronous replication this includes the replay time of the standbys, because a standby
+    /// acknowledges the new primary's commits only after it has replayed its own backlog.
     private func firstCommit(of successor: MemberID, promotedAfter delay: Duration, without lost: [MemberID])
         -> Duration
     {

@@ -1,24 +1,31 @@
 import Consensus
 
-/// How much WAL the local Postgres has left to replay, and how fast it gets on (docs/internals/replay.md).
+/// Measures how much WAL the local Postgres has left to replay, and estimates how long that will take
+/// (docs/internals/replay.md).
 struct ReplayPace: Sendable {
-    /// WAL arrives by pages, so the beginning of a record may wait for its rest on an idle cluster.
+    /// The largest backlog, in bytes, that is treated as zero. WAL arrives in pages, so on an idle cluster
+    /// the first part of a record may stay unreplayed until the rest arrives.
     private static let negligibleBytes: UInt64 = 64 << 10
-    /// About the time for which a measured rate counts.
+    /// The approximate period over which the replay rate is averaged. Older measurements get less weight.
     private static let memory = Duration.seconds(10)
-    /// After a longer standstill the former rate says nothing.
+    /// How long replay may make no progress before the measured rate is no longer used for an estimate.
     private static let longestPause = Duration.seconds(3)
-    /// A Postgres that refuses sessions shows its progress only by whole segments.
+    /// How long replay may show no progress before it counts as stalled. The time is long because a Postgres
+    /// that does not accept connections yet shows its progress only once per WAL segment.
     private static let stallTimeout = Duration.seconds(60)
-    /// A bulk load may exceed `maximum_replay_time` for this long.
+    /// How long the expected replay time may exceed `maximum_replay_time` before replay counts as too slow.
+    /// This allows for bulk loads.
     private static let tolerance = Duration.seconds(30)
 
+    /// The number of bytes of WAL that are left to replay.
     private(set) var backlog: UInt64 = 0
-    /// The expected time to replay the backlog; nil while that is unknown.
+    /// The expected time to replay the backlog, or nil while that time is unknown.
     private(set) var expected: Duration?
-    /// When replay was last seen to advance and to have more to do.
+    /// The last time at which replay had advanced and still had a backlog, or nil if that has not been
+    /// observed.
     private(set) var advancedAt: Instant?
-    /// The last report in which replay had advanced, or had nothing to do.
+    /// The replay position, the end of the local WAL and the time from the last report in which replay had
+    /// advanced or had no backlog. Nil before the first report.
     private var last: (replayed: LSN, held: LSN, at: Instant)?
     private var measured: (bytes: Double, time: Duration, lastStep: Duration)?
     private var slowSince: Instant?
@@ -29,7 +36,9 @@ struct ReplayPace: Sendable {
 
     func isTooSlow(at now: Instant) -> Bool { slowSince.map { now - $0 >= Self.tolerance } ?? false }
 
-    /// - Parameter limit: `maximum_replay_time`.
+    /// Updates the backlog and the estimate from a status report of the local Postgres.
+    ///
+    /// - Parameter limit: The setting `maximum_replay_time`, or nil if there is no limit.
     mutating func observe(_ report: PostgresReport, limit: Duration?) {
         guard let (replayed, held) = report.replaySpan, !report.isKeptBehind else {
             return self = ReplayPace()
@@ -40,7 +49,8 @@ struct ReplayPace: Sendable {
             measure(upTo: replayed, at: now)
             last = (replayed, held, now)
         }
-        // The first segment may take as long as any other.
+        // A starting Postgres shows progress only after a whole WAL segment, so replay is assumed to advance
+        // during the first segment.
         if wasIdle, backlog > 0, report.state == .starting { advancedAt = advancedAt ?? now }
         let pause = now - (last?.at ?? now)
         expected = backlog == 0 ? .zero : estimate(after: pause)
@@ -57,7 +67,9 @@ struct ReplayPace: Sendable {
         let (bytes, step) = (Double(last.replayed.behind(replayed)), now - last.at)
         advancedAt = now
         guard replayed < last.held else {
-            // Replay may have rested, so it can go faster. That is of use only if little is left.
+            // Replay reached the end of the WAL that was present at the last report, so it may have been idle
+            // for part of the interval. The measured rate is then only a lower bound, and is used only if the
+            // remaining backlog is small.
             return measured = bytes >= Double(backlog) ? (bytes, step, step) : nil
         }
         let weight = Self.memory / (Self.memory + step)
@@ -72,13 +84,15 @@ struct ReplayPace: Sendable {
 }
 
 extension PostgresReport {
-    /// How far Postgres has replayed, and where its WAL ends; nil unless both are known.
+    /// The LSN up to which Postgres has replayed, and the LSN where the local WAL ends. Nil unless both are
+    /// known.
     fileprivate var replaySpan: (replayed: LSN, held: LSN)? {
         if state == .starting { return recoveryLeft.map { ($0.lowerBound, $0.upperBound) } }
         guard state == .standby, let done = replayed, let held = (endInFiles ?? position)?.lsn else {
             return nil
         }
-        // All that such a standby has not replayed is the beginning of a record.
+        // This standby receives no WAL and has replayed every complete record. Any remaining bytes are a
+        // partial record, which is not a backlog.
         if gate == .closed ? hasReplayedAll : !streaming && !hasBacklog { return (done, done) }
         if endInFiles == nil, gate == .closed, settled == nil { return nil }
         return (done, held)

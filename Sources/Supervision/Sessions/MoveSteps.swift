@@ -1,5 +1,7 @@
 import Consensus
 
+/// The rules that move client sessions off the primary before a switchover or a restart. `SessionMove` holds
+/// the state of such a *move* (docs/internals/sessions.md: A move).
 extension Rule {
     static let tendClients = Rule(
         name: "tend-clients",
@@ -43,7 +45,8 @@ extension ClientStep {
 }
 
 extension Node {
-    /// A switchover first sees to its checkpoints.
+    /// The session move whose next step may run now, or nil if there is none. The move waits while a
+    /// switchover is running its checkpoints.
     fileprivate var dueMove: SessionMove? { switchover.run?.phase == .checkpointing ? nil : sessionMove }
 
     fileprivate var dueMoveOrder: MoveOrder? {
@@ -55,7 +58,8 @@ extension Node {
     var isClosedForRestart: Bool { sessionMove?.isRestart == true && sessionMove?.isClosed == true }
     var isReadyForStop: Bool { sessionMove.map { $0.phase == .done } ?? true }
 
-    /// How long the stop itself waits for open transactions; nil unless the proxies hold kept sessions.
+    /// How long the stop of Postgres itself waits for open transactions. Nil unless the proxies have begun to
+    /// pause the sessions that they keep open across the stop.
     var restOfDrain: Duration? { sessionMove.flatMap { $0.isClosed ? $0.restOfDrain(at: now) : nil } }
 
     mutating func concludeCheckpoint(_ job: Job, forSuccessor: Bool, _ outcome: PostgresOutcome) {
@@ -69,7 +73,8 @@ extension Node {
         beginSessionMove(idleSessions: outcome.idleSessions)
     }
 
-    /// If those were the checkpoints before a planned stop of the primary.
+    /// Starts moving the client sessions, if the checkpoints that just finished were those before a
+    /// switchover or a restart of this primary.
     private mutating func beginSessionMove(idleSessions: Int) {
         let isRestart = !switchover.isRunning
         guard sessionMove == nil, isOpen, settings.drainTimeout > .zero,
@@ -85,7 +90,9 @@ extension Node {
         emit(.orderProxies(order))
     }
 
-    /// Takes what has happened to the move.
+    /// Applies `change` to the current session move, if there is one. During the move's preparation this
+    /// counts as progress of the switchover. If the preparation has just finished and took longer than
+    /// `staleTime`, the switchover repeats its checkpoints.
     mutating func changeSessionMove(_ change: (inout SessionMove) -> Void) {
         guard var move = sessionMove else { return }
         let wasPreparing = move.isPreparing
@@ -96,7 +103,8 @@ extension Node {
         if !move.isPreparing, now - begun > Node.staleTime { switchover.repeatCheckpoint() }
     }
 
-    /// After this time the shutdown would have much to write again.
+    /// How long the preparation of the sessions may take before the checkpoints are repeated. After a longer
+    /// time, the shutdown checkpoint would again have many pages to write.
     private static let staleTime = Duration.seconds(1)
 
     mutating func watchSessionMove() {

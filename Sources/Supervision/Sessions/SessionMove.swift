@@ -1,37 +1,52 @@
 import Consensus
 
-/// How sessions leave the primary in a switchover or a restart (docs/internals/sessions.md: A move).
+/// The state machine that moves client sessions off the primary before a switchover or a restart
+/// (docs/internals/sessions.md: A move). With `proxy_sessions = keep`, the primary sends *orders*
+/// (`MoveOrder`) to the proxies, which pause their sessions and keep them open across the stop.
 ///
-/// No rule of the protocol depends on it. Each wait has an end, and the stop ends whatever sessions are left.
+/// No safety guarantee depends on this state machine. Every wait has a timeout, and the shutdown terminates
+/// any sessions that remain.
 struct SessionMove: Sendable {
+    /// The phases of a move, in order.
     enum Phase: Comparable, Sendable {
-        /// While clients go on. Without kept sessions there is only `endingIdle`.
+        /// In these phases clients still work normally. The primary counts its free connection slots
+        /// (`counting`), and the proxies save the state of their sessions (`surveying`). If the proxies do
+        /// not keep sessions, the only step is to terminate the idle sessions (`endingIdle`).
         case counting, surveying, endingIdle, ready
-        /// New clients are held. The first two take turns.
+        /// In these phases new clients must wait. The proxies pause each session before its next transaction
+        /// (`holding`), and let the paused sessions run briefly (`excusing`); these two phases alternate.
+        /// Then the remaining sessions are terminated (`draining`), and the proxies are told that no client
+        /// can commit any more (`sealing`).
         case holding, excusing, draining, sealing, done
     }
 
-    /// From so many idle sessions on, clients would notice the time that their processes take to exit.
+    /// The number of idle sessions from which they are disconnected before the shutdown. With this many,
+    /// clients would notice the time that the backends take to exit.
     static let crowd = 50
-    /// For one order. It is repeated while the proxies get on.
+    /// The timeout of one order to save the state of the sessions. The order is repeated as long as the
+    /// proxies make progress.
     private static let surveyTime = Duration.seconds(15)
-    /// Held sessions are excused after this time, and then for so long, in case a transaction waits for one.
+    /// How long sessions stay paused while a transaction is still open. The paused sessions then run for
+    /// `excuseTime`, because the open transaction may be waiting for one of them.
     private static let holdTime = Duration.seconds(1)
     private static let excuseTime = Duration.milliseconds(100)
-    /// Before that the proxies read the waiting TLS connections, which may carry cancels.
+    /// The timeout of the order that lets the paused sessions run. Before they run, the proxies read the
+    /// waiting TLS connections, which may carry cancel requests.
     private static let screeningTime = Duration.milliseconds(300)
-    /// The sessions that no proxy keeps get the last of the drain, whatever the others do.
+    /// The longest time at the end of the drain period that is reserved for the sessions that no proxy keeps.
+    /// They get this time even if the kept sessions are still busy.
     private static let lastTime = Duration.milliseconds(500)
 
     let isRestart: Bool
     private let isCrowded: Bool
     private(set) var phase: Phase
-    /// When the first step was ordered.
+    /// When the first step of the move was started, or nil before that.
     private(set) var begunAt: Instant?
     private(set) var drainEnd: Instant?
     private var holdEnd = Instant.distantPast
     private var slots: [FreeSlots] = []
-    /// The members that have answered each order. No client waits for a silent one twice.
+    /// The members whose proxies have answered every order so far, or nil before the first order. A member
+    /// that misses an answer gets no more orders, so that clients do not wait for it twice.
     private var attentive: [MemberID]?
     private var unfinished: (members: [MemberID], sessions: Int)?
     private var groups = 0
@@ -50,9 +65,11 @@ struct SessionMove: Sendable {
     var isPreparing: Bool { phase < .ready }
     var wake: Instant? { awaited?.until ?? pausedUntil }
 
-    // MARK: what is due
+    // MARK: Next steps
 
-    /// - Parameter reachable: all members that may have a proxy.
+    /// Returns the order to send to the proxies now, or nil if none is due.
+    ///
+    /// - Parameter reachable: All reachable members, each of which may run a proxy.
     func order(_ number: UInt64, epoch: Term, reachable: [MemberID], at now: Instant) -> MoveOrder? {
         guard wake == nil else { return nil }
         func order(_ step: MoveOrder.Step, within timeout: Duration, to members: [MemberID]? = nil)
@@ -72,7 +89,8 @@ struct SessionMove: Sendable {
             return survey
         case .holding:
             let left = max(.zero, holdEnd - now)
-            // The last round is long enough for the transactions that excused sessions have begun.
+            // The last pause takes all of the remaining time, so that it is long enough to finish the
+            // transactions that sessions began while they were allowed to run.
             return order(.hold, within: left < Self.holdTime * 2 ? left : Self.holdTime)
         case .excusing: return order(.excuse, within: Self.screeningTime)
         case .sealing: return order(.seal(groups: groups, isRestart: isRestart), within: Self.holdTime)
@@ -89,12 +107,13 @@ struct SessionMove: Sendable {
         }
     }
 
-    /// What the stop has left to drain; zero once the listeners are sealed.
+    /// Returns how much longer the shutdown may wait for open transactions. The result is zero once the
+    /// proxies were told that no client can commit any more (the phase `sealing`).
     func restOfDrain(at now: Instant) -> Duration {
         isSealed ? .zero : max((drainEnd ?? now) - now, Self.excuseTime)
     }
 
-    // MARK: what has happened
+    // MARK: Events
 
     mutating func began(at now: Instant) { begunAt = begunAt ?? now }
 
@@ -124,7 +143,9 @@ struct SessionMove: Sendable {
         }
     }
 
-    /// A step that has failed only leaves more to the stop. A server that can't be asked may be full.
+    /// Advances the phase after `step` has finished, even if it failed: a failed step only leaves more work
+    /// for the shutdown. If the free connection slots could not be counted, the server may be full, so zero
+    /// free slots are assumed.
     mutating func finished(_ step: ClientStep, slots: [FreeSlots]) {
         switch (step, phase) {
         case (.count, .counting):

@@ -1,22 +1,25 @@
 import Consensus
 
-/// The members that could take over from this primary, the best first.
+/// Finds and ranks the members that could replace this primary in a switchover or a planned stop.
 extension Node {
-    /// The best successor of a primary that does not start. It need not stream, since the primary is down.
+    /// The best member to replace a primary whose Postgres fails to start, or nil if there is none or the
+    /// cluster is paused. The member does not have to be streaming, because the primary is down.
     var restartCandidate: MemberID? { isPaused ? nil : candidates(streaming: false).first }
 
-    /// Members that could take over now, the best first.
+    /// The voters that could become the primary now, the best first.
     var candidates: [MemberID] { candidates(streaming: true) }
 
-    /// The candidates in another region, where no member votes yet.
+    /// Returns the members that could become the primary if the primary moved to `region`, the best first.
+    /// They do not have to be voters, because that region has no voters yet.
     func candidates(in region: String) -> [MemberID] { candidates(streaming: true, in: region) }
 
-    /// The targets for a switchover that names none: the voters that can take over, or else the members that
-    /// can once they are lent a vote.
+    /// The possible targets of a switchover for which the operator named no target, the best first. These are
+    /// the voters that can become the primary, or else the members that can once they are made voters.
     var successors: [MemberID] { preferringEqualMembers(voters: candidates) { spares } }
 
-    /// Members that lack only a vote. A member whose vote an operator took, or that is outside the
-    /// synchronous set in a quorum mode, must be named as the target.
+    /// The members that could become the primary if they were made voters. Two kinds of member are left out,
+    /// and become a target only if an operator names them: a member whose vote an operator removed, and, with
+    /// synchronous replication, a member that is not a synchronous standby.
     private var spares: [MemberID] {
         guard let document, document.loan == nil else { return [] }
         return candidates(streaming: true, lending: true).filter { member in
@@ -34,8 +37,8 @@ extension Node {
             guard why == nil else { continue }
             able.append((member.id, report(of: member.id)?.report.position?.lsn ?? .zero))
         }
-        // A switchover loses nothing with any of these. Those with the higher merit come first, then those
-        // with the higher priority.
+        // A switchover to any of these members loses no data. They are sorted by `Merit` (readiness and
+        // replay time), then by priority, then by WAL position.
         func order(_ line: (id: MemberID, lsn: LSN)) -> (Merit, Int, LSN) {
             (merit(of: line.id), document.member(line.id)?.priority ?? 1, line.lsn)
         }
@@ -45,14 +48,15 @@ extension Node {
         return able.map(\.id)
     }
 
-    /// Why this member is not chosen unless it is named. A missing vote is given as the reason only when
-    /// there is no other.
+    /// Returns the reason why `member` is not chosen automatically as a switchover target, or nil if it can
+    /// be chosen. Not being a voter is given as the reason only if there is no other reason.
     func refusalUnnamed(of member: MemberID, in region: String?) -> String? {
         let votes = document?.voters.contains(member) ?? false
         return refusal(of: member, unlessVoter: votes, in: region) ?? refusal(of: member, in: region)
     }
 
-    /// Why none of the members, or none of those in `region`, can take over.
+    /// Returns a message that explains why no member can become the primary. If `region` is given, the
+    /// message covers only the members in that region.
     func noCandidateReason(in region: String? = nil) -> String {
         let why = (document?.members ?? []).filter { $0.id != me && (region == nil || $0.region == region) }
             .compactMap { refusalUnnamed(of: $0.id, in: region) }
@@ -60,7 +64,8 @@ extension Node {
         return "no member can take over: \(text)"
     }
 
-    /// The member that takes over when this node is stopped.
+    /// The member to switch over to because this node is being stopped. Nil if the node is not being stopped,
+    /// no member qualifies, the cluster is paused or the switchover timeout has passed.
     var stopCandidate: MemberID? {
         guard !isPaused, let since = requests.stoppingSince, now - since < Timings.switchoverTimeout
         else {
@@ -70,8 +75,9 @@ extension Node {
         return able.first { slotsLeft(behindBy: $0) == nil } ?? able.first
     }
 
-    /// Whether a planned stop keeps the primary open for a member that can soon take over. Two leases outlast
-    /// a boot wait, and a report from before a WAL switch.
+    /// Whether a primary that is being stopped keeps accepting writes, because a member will soon be able to
+    /// take over. The wait is limited to two lease durations. That is long enough for a restarted agent to be
+    /// allowed to vote again, and for a lag reported around a WAL switch to clear.
     var awaitsStopCandidate: Bool {
         guard isOpen, !isPaused, !isReleased, let document, let since = requests.stoppingSince,
             now - since < min(raft.timings.lease * 2, Timings.switchoverTimeout)
@@ -81,14 +87,15 @@ extension Node {
         }
     }
 
-    /// Whether the other reachable voters are a majority. Otherwise a successor could not keep the
-    /// leadership.
+    /// Whether the reachable voters form a majority without this member. If they do not, a successor could
+    /// not remain the leader after this node stops.
     var othersAreMajority: Bool {
         document?.voters.isMajority { $0 != me && isReachable($0) } ?? false
     }
 
-    /// Like `othersAreMajority`, with the voters once `successor` has been lent a vote, if it needs
-    /// one.
+    /// Whether `successor` could remain the leader after this node stops. This is the same test as
+    /// `othersAreMajority`, but if `successor` is not a voter, it uses the voters as they would be after
+    /// `successor` has become one.
     private func canLeadOn(_ successor: MemberID) -> Bool {
         guard let document, !document.voters.contains(successor),
             let lent = voters(lendingTo: successor, in: document)
@@ -96,7 +103,8 @@ extension Node {
         return Voters(lent).isMajority { $0 != me && isReachable($0) }
     }
 
-    /// Why a planned stop of the open primary happens without a switchover.
+    /// The reason why this primary is being stopped without a switchover. Nil if a switchover is possible, or
+    /// this member is not a primary that is being stopped.
     var stopWithoutSwitchover: String? {
         guard isStopping, !isReleased, holdsPrimacy, stopCandidate == nil else { return nil }
         if isPaused { return "the cluster is paused" }

@@ -1,22 +1,31 @@
 import Consensus
 
-/// How many checkpoints a switchover runs while clients write. Each writes what changed during the one
-/// before, and the shutdown checkpoint, for which clients wait, what changed during the last.
+/// Decides how many checkpoints to run before a switchover, while clients still write.
+///
+/// Each checkpoint writes the pages that changed during the previous one, so the checkpoints normally get
+/// shorter. Clients must wait for the shutdown checkpoint, which then has only the changes since the last of
+/// them to write.
 public struct CheckpointRounds: Sendable {
-    /// After a checkpoint this short, another one would gain next to nothing.
+    /// The checkpoint duration at or below which no further checkpoint is run, because another would gain
+    /// almost nothing.
     private static let short = Duration.seconds(1)
-    /// A shutdown that takes longer costs clients more than a failover without it.
+    /// The longest acceptable duration of the shutdown checkpoint. A longer shutdown blocks clients for more
+    /// time than a failover without a clean shutdown would.
     static let bearable = Duration.seconds(2)
 
-    /// The shutdown checkpoint is expected to take no longer.
+    /// The duration of the shortest checkpoint so far, or nil before the first has finished. The shutdown
+    /// checkpoint is expected to take no longer than this.
     public private(set) var shortest: Duration?
     public private(set) var isAnotherDue = true
 
     public init() {}
 
-    /// Whether the disk keeps up with the clients.
+    /// Whether a checkpoint has finished within `bearable`, which shows that the disk keeps up with the
+    /// clients' writes.
     public var hasBecomeShort: Bool { shortest.map { $0 <= Self.bearable } ?? false }
 
+    /// Records a checkpoint that took `time`. Another checkpoint is due if this one took longer than `short`,
+    /// and was either the first or more than a quarter shorter than the shortest so far.
     public mutating func ended(after time: Duration) {
         isAnotherDue = time > Self.short && shortest.map { time < $0.scaled(by: 0.75) } != false
         shortest = min(time, shortest ?? time)

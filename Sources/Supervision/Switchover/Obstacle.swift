@@ -1,25 +1,29 @@
 import Consensus
 
-/// A reason against handing the primary role to a member.
+/// A check for one reason why a member can't become the primary.
 ///
-/// A decision uses the first obstacle that applies, and `explain` lists all. So an obstacle that only follows
-/// from another returns no text.
+/// The agent's decisions use the first obstacle that applies, while `matriarch explain` lists all that apply.
+/// To keep that list free of repetition, an obstacle returns no text if it is only a consequence of another
+/// obstacle.
 struct Obstacle: Sendable {
+    /// The situations in which an obstacle is checked.
     enum Scope: Sendable {
         case always
-        /// Does not apply to a target that an operator names, which gets a vote and joins the synchronous
-        /// set.
+        /// The obstacle does not apply to a target that an operator names. The switchover makes a named
+        /// target a voter and a synchronous standby.
         case unlessNamed
-        /// Does not apply when the primary is dead, since no standby can stream from it.
+        /// The obstacle does not apply while the primary is down, because no standby can stream then.
         case whileStreaming
-        /// Applies to the primary on record, and only while it holds the role.
+        /// The obstacle applies to the member that the cluster document lists as the primary, and only while
+        /// that member still holds the role.
         case whilePrimary
     }
 
     let scope: Scope
-    /// Whether the obstacle, where it applies, ends without an operator, so that a command waits for that.
+    /// Returns whether the obstacle is temporary, meaning that it goes away without an operator's action. A
+    /// command waits for a temporary obstacle instead of failing.
     private(set) var passes: @Sendable (Node, Member, ClusterDocument) -> Bool
-    /// A sentence about the member; nil when the obstacle does not apply.
+    /// Returns a sentence that describes the obstacle for the member, or nil if the obstacle does not apply.
     let text: @Sendable (Node, Member, ClusterDocument) -> String?
 
     private init(
@@ -41,7 +45,7 @@ struct Obstacle: Sendable {
 
     static let all = onRecord + inItsState
 
-    /// Obstacles that follow from the document.
+    /// The obstacles that depend only on the cluster document, the configuration that all agents share.
     private static let onRecord = [
         Obstacle(.whilePrimary) { _, member, document in
             member.id == document.primary?.member ? "\(member.id) is the primary already" : nil
@@ -70,13 +74,14 @@ struct Obstacle: Sendable {
         },
     ]
 
-    /// Obstacles that follow from the member's report.
+    /// The obstacles that depend on the member's latest status report.
     private static let inItsState = [
         Obstacle { node, member, _ in
             node.freshReport(of: member.id) == nil ? "\(member.id) is not reachable" : nil
         },
         Obstacle { node, member, document in
-            // A member that the document bars only repeats that reason in its report.
+            // If the cluster document already bars the member, its status report only repeats that reason, so
+            // the reason is not listed twice.
             guard let unfit = node.freshReport(of: member.id)?.unfit, !document.bars(member) else {
                 return nil
             }
@@ -109,7 +114,9 @@ struct Obstacle: Sendable {
         lag,
     ]
 
-    /// After a WAL switch each standby is up to a segment behind until its next report.
+    /// The obstacle for a member that is more than `maximum_lag_on_failover` behind. It is temporary: for
+    /// example, after a WAL switch every standby appears up to one segment behind until its next status
+    /// report.
     static let lag = Obstacle(passes: true) { node, member, document in
         guard let report = node.freshReport(of: member.id), report.dataState == .valid,
             let newest = node.newestKnown, let theirs = report.position
@@ -122,8 +129,12 @@ struct Obstacle: Sendable {
 }
 
 extension Node {
-    /// Why the role can't be handed to this member now; nil when it can. Leaders come from the primary
-    /// region, unless another is given.
+    /// Returns the reason why `target` can't become the primary now, or nil if it can.
+    ///
+    /// - Parameter unlessStreaming: Whether the target must be streaming.
+    /// - Parameter unlessVoter: Whether the target must already be a voter and, with synchronous replication,
+    ///   a synchronous standby.
+    /// - Parameter region: The region that the new primary must be in, or nil for the current primary region.
     func refusal(
         of target: MemberID, unlessStreaming: Bool = true, unlessVoter: Bool = true, in region: String? = nil
     ) -> String? {
@@ -140,7 +151,8 @@ extension Node {
         return nil
     }
 
-    /// Whether only temporary obstacles keep a member from taking over in `region`.
+    /// Whether `member` can't become the primary in `region` now, but all of its obstacles are temporary.
+    /// `isNamed` says whether an operator named the member as the target.
     func isAboutToBeAble(_ member: MemberID, in region: String, isNamed: Bool = true) -> Bool {
         guard var document, let member = document.member(member) else { return false }
         document.primaryRegion = region
@@ -150,7 +162,8 @@ extension Node {
         return !found.isEmpty && found.allSatisfy { $0.passes(self, member, document) }
     }
 
-    /// Whether the member streams, and only its lag keeps it from taking over in `region`.
+    /// Whether `member` is streaming, and only its replication lag keeps it from becoming the primary in
+    /// `region`.
     func isCatchingUp(_ member: MemberID, in region: String) -> Bool {
         guard let document, let record = document.member(member),
             let lag = Obstacle.lag.text(self, record, document)
@@ -158,19 +171,21 @@ extension Node {
         return refusal(of: member, unlessVoter: false, in: region) == lag
     }
 
-    /// The member's last report, if the member is reachable.
+    /// Returns the latest status report of `member`, or nil if the member is unreachable.
     fileprivate func freshReport(of member: MemberID) -> MemberReport? {
         if member == me { return ownReport() }
         return isReachable(member) ? report(of: member)?.report : nil
     }
 
-    /// The position that lag is measured against. A leader whose Postgres hangs has no position of its own.
+    /// The newest known WAL position of the primary, against which lag is measured. A leader whose Postgres
+    /// hangs has no current position, so it uses the last position reported by a primary.
     fileprivate var newestKnown: Position? {
         isLeader ? postgres.report?.position ?? peers.lastPrimary : peers.lastPrimary
     }
 }
 
 extension ClusterDocument {
-    /// Whether the member's record in the document bars it from leading.
+    /// Whether the cluster document forbids `member` to become the primary, because of the member's tags,
+    /// kind or region.
     fileprivate func bars(_ member: Member) -> Bool { member.neverLeads || member.region != primaryRegion }
 }

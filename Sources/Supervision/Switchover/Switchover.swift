@@ -1,35 +1,43 @@
 import Consensus
 
-/// The state of a switchover (protocol: Switchover).
+/// A member's in-memory state of a switchover (docs/internals/switchover.md: Switchover).
 ///
-/// A command (`SwitchoverCommand.swift`), a shutdown or a full disk commits a `SwitchoverIntent`. The primary
-/// then goes through the phases by the rules in `SwitchoverSteps.swift`, and releases its term to the target.
-/// The target takes over as in any failover, and knows from `final` that it has all WAL.
+/// A command (`SwitchoverCommand.swift`), a shutdown or a full disk commits a switchover request, the
+/// `SwitchoverIntent`, to the cluster document. The rules in `SwitchoverSteps.swift` then take the primary
+/// through the phases, and the primary finally *releases* its term: it gives up the Raft leadership in favour
+/// of the target. The target is promoted as in any failover, and knows from `final` that it has all WAL.
 struct Switchover: Sendable {
+    /// The phases that the old primary goes through, in order.
     enum Phase: Comparable, Sendable {
-        /// Clients write on while a checkpoint runs.
+        /// A checkpoint is running. Clients can still write.
         case checkpointing
-        /// Clients write on while the target gets ready: its slots, its vote, its stream.
+        /// The target is being prepared: it needs copies of the logical slots, a vote and a replication
+        /// stream. Clients can still write.
         case preparing
-        /// New clients are held and Postgres stops. The switchover cannot be called off any more.
+        /// New clients must wait, and Postgres is being stopped. The switchover can no longer be aborted.
         case closed
-        /// Postgres is dead. The guard is disarmed, and then the term is released.
+        /// Postgres has stopped. Next the agent withdraws the permission to run a primary from
+        /// matriarch-guard, the parent process of Postgres, and then gives up the Raft leadership.
         case stopped
     }
 
-    /// The switchover that this primary is carrying out.
+    /// The progress of the switchover that this primary is carrying out.
     struct Run: Sendable {
         let target: MemberID
         let startedAt: Instant
-        /// When the checkpoints ended, or the target last came closer than it had been.
+        /// The last time that the preparation made progress: the checkpoints finished, idle sessions were
+        /// being moved, or the target's lag reached a new minimum.
         fileprivate(set) var progressedAt: Instant
-        /// The primary's position when the checkpoints ended.
+        /// The primary's LSN when the checkpoints finished, or nil if they have not finished or the LSN is
+        /// unknown.
         fileprivate(set) var checkpointedAt: LSN?
         fileprivate var leastLag = UInt64.max
-        /// The checkpoints stayed long, or clients have written much since.
+        /// Whether the shutdown checkpoint is expected to be slow, because the earlier checkpoints stayed
+        /// slow or clients have written a lot of WAL since then.
         fileprivate(set) var expectsSlowShutdown = false
         fileprivate(set) var phase = Phase.checkpointing
-        /// Open sessions may go on until then at the latest.
+        /// The latest time until which open sessions may continue. Nil while new clients are still accepted,
+        /// or if `drain_timeout` is zero.
         fileprivate(set) var drainsUntil: Instant?
         fileprivate var closedAt: Instant?
         fileprivate var drainMilliseconds: Int64 = 0
@@ -39,16 +47,22 @@ struct Switchover: Sendable {
     }
 
     private(set) var run: Run?
-    /// This leader has begun the intent in the document, so it does not begin it again.
+    /// Whether this leader has already started the switchover that the cluster document requests. This keeps
+    /// the leader from starting an abandoned switchover again.
     private(set) var hasTriedIntent = false
-    /// When this member last proposed a switchover by itself. It outlives a term.
+    /// When this member last proposed a switchover without an operator's command, or nil if it never has. The
+    /// value is kept across Raft terms.
     private(set) var offeredAt: Instant?
     private(set) var abandonedAt: Instant?
-    /// Where this primary's WAL ends. It is set only while the release is being sent.
+    /// The position where this primary's WAL ends, for the message in which it gives up the leadership. It is
+    /// nil except while that message is being sent.
     private(set) var finalOnRelease: Position?
-    /// On the other members: where the WAL of a cleanly stopped primary ended, and the term that it released.
+    /// The position where the WAL of a cleanly stopped primary ended, and the Raft term that this old primary
+    /// gave up. The other members learn it from the old primary's last message. Nil if no recent switchover
+    /// is known.
     private(set) var final: (term: Term, position: Position)?
-    /// How long the primary of a term had held clients when it released that term, and when that was heard.
+    /// How long the old primary had blocked clients when it gave up the Raft term `term`, and when this
+    /// member learned of it. Nil if no switchover is known.
     private(set) var closing: (term: Term, times: ClosingTimes, at: Instant)?
 
     var isRunning: Bool { run != nil }
@@ -62,7 +76,8 @@ struct Switchover: Sendable {
         hasTriedIntent = true
     }
 
-    /// A checkpoint that failed only makes the stop longer.
+    /// Moves on to the phase `preparing` after the checkpoints. The switchover continues even if a checkpoint
+    /// failed, because that only makes the shutdown take longer.
     mutating func checkpointEnded(shortest: Duration?, position: LSN?, at now: Instant) {
         advance(to: .preparing)
         run?.progressedAt = now
@@ -72,10 +87,12 @@ struct Switchover: Sendable {
 
     mutating func checkpointBecameStale() { run?.expectsSlowShutdown = true }
 
-    /// The time that idle sessions take to leave does not count against the target.
+    /// Counts the moving of idle sessions off the primary as progress, so that the time it takes does not
+    /// count towards the timeout for the target.
     mutating func preparingSessions(at now: Instant) { run?.progressedAt = now }
 
-    /// Checkpoints that stayed long would not become shorter.
+    /// Returns to the phase `checkpointing`, unless a slow shutdown is already expected. Checkpoints that
+    /// stayed slow would not get faster by being repeated.
     mutating func repeatCheckpoint() {
         if run?.phase == .preparing, run?.expectsSlowShutdown == false { run?.phase = .checkpointing }
     }
@@ -94,7 +111,9 @@ struct Switchover: Sendable {
 
     mutating func drained(in time: Duration) { run?.drainMilliseconds += time.milliseconds }
 
-    /// For a release that does not wait for the stop's order, which tells how long the drain took.
+    /// Records the time from blocking new clients until the start of the shutdown at `time` as the time spent
+    /// draining sessions. This is needed when the leadership may be given up before the stop operation has
+    /// finished and reported the drain time.
     mutating func stopBegan(at time: Instant) {
         guard let closedAt = run?.closedAt else { return }
         run?.drainMilliseconds = max(0, (time - closedAt).milliseconds)
@@ -103,7 +122,10 @@ struct Switchover: Sendable {
     mutating func postgresStopped() { advance(to: .stopped) }
     mutating func abandon(at now: Instant) { (run, abandonedAt) = (nil, now) }
 
-    /// - Parameter end: where the stopped Postgres says that its WAL ends.
+    /// Records the final WAL position and the timings that this primary announces when it gives up the Raft
+    /// term `term`.
+    ///
+    /// - Parameter end: The position where the WAL of the stopped Postgres ends, or nil if it is not known.
     mutating func releasing(_ term: Term, walEnd end: Position?, at now: Instant) {
         guard let run else { return }
         finalOnRelease = end
@@ -114,7 +136,7 @@ struct Switchover: Sendable {
 
     mutating func released() { finalOnRelease = nil }
 
-    /// This member was elected, or has stepped down.
+    /// Forgets the running switchover. It is called when this member is elected leader or steps down.
     mutating func leadershipChanged() { (run, hasTriedIntent) = (nil, false) }
 
     mutating func heardFinal(_ position: Position, releasing term: Term) { final = (term, position) }

@@ -1,6 +1,6 @@
 import Consensus
 
-/// Checks the commands and the signal that begin or call off a switchover.
+/// Handles the commands that start or abort a switchover, and the signal SIGUSR1, which also starts one.
 extension Node {
     mutating func takeSignal(_ request: RequestID) {
         if isLeader { return ask(.switchover(target: nil, dryRun: false, reason: "signal"), request) }
@@ -12,7 +12,8 @@ extension Node {
         ask(.switchover(target: me, dryRun: false, reason: "signal"), request)
     }
 
-    /// Whether the leadership is in `region`, and stays there by the newest accepted document.
+    /// Whether this member is a primary in `region` that accepts clients, and the newest accepted cluster
+    /// document does not move the primary to another region.
     private func isLed(from region: String) -> Bool {
         guard isOpen, let newest = raft.hard.accepted?.document, !newest.isMoving else { return false }
         return newest.primaryRegion == region && myRecord?.region == region
@@ -95,7 +96,8 @@ extension Node {
             }
     }
 
-    /// Calls a switchover off. The rules then return a lent vote and restore the synchronous set.
+    /// Handles the command to abort a switchover. The agent's rules afterwards restore the voters and the
+    /// synchronous standbys, if the switchover had changed them.
     mutating func judgeCallOff(_ document: ClusterDocument) -> CommandAnswer {
         guard document.switchover != nil || switchover.isRunning else {
             return CommandAnswer(verdict: .accepted, lines: ["no switchover is under way"])
@@ -116,8 +118,8 @@ extension Node {
         return CommandAnswer(verdict: .accepted, lines: ["\(me) stays primary"])
     }
 
-    /// Why a switchover to this member should wait: the member must replay its WAL before clients write
-    /// again.
+    /// Returns the reason to postpone a switchover if `target` has more than `maximum_lag_on_failover` of WAL
+    /// left to replay, and nil otherwise. Clients could not write until the target had replayed that WAL.
     func backlog(of target: MemberID) -> String? {
         guard let document, let left = replayLag(of: target), left > document.maximumLagOnFailover else {
             return nil
@@ -127,7 +129,9 @@ extension Node {
             + "during that replay"
     }
 
-    /// The primary's own view counts too: under load, a report that is a second old is far behind.
+    /// Returns how many bytes the replay on `member` is behind this primary, or nil if a position is unknown.
+    /// It uses the newer of two replay positions, one from the member's status report and one seen by the
+    /// primary, because under load a report that is a second old is far behind.
     func replayLag(of member: MemberID) -> UInt64? {
         guard let mine = postgres.report?.position, let told = report(of: member)?.report.replayed else {
             return nil
@@ -150,6 +154,6 @@ extension Node {
 }
 
 extension ClusterDocument {
-    /// A major upgrade is under way, so the primary must stay.
+    /// Whether a major upgrade is in a phase during which the primary must not change.
     public var isUpgradeUndecided: Bool { upgrade?.phase.isUndecided == true }
 }

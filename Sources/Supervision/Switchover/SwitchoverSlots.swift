@@ -1,5 +1,6 @@
 import Consensus
 
+/// The rules that keep a switchover from losing logical replication slots.
 extension Rule {
     static let switchoverListSlots = Rule(
         name: "switchover-list-slots",
@@ -24,12 +25,15 @@ extension Rule {
         action: { .abandonSwitchover($0.slotsLostBySwitchover ?? "") })
 }
 
-/// What a switchover and `synchronized_standby_slots` need of the primary (protocol: Logical slots).
+/// The primary's checks of logical replication slots, for a switchover and for `synchronized_standby_slots`
+/// (docs/internals/slots.md: Logical slots).
 extension Node {
-    /// How long consumers wait for a standby that has yet to follow a new primary.
+    /// How long after a new primary starts accepting clients the consumers of logical slots wait for a
+    /// standby that is not streaming from it yet.
     static let followTimeout = Duration.seconds(10)
 
-    /// On the primary: why consumers of logical slots would be harmed if `target` took over now.
+    /// Returns the reason why a switchover to `target` could lose logical slots now, or nil if it could not.
+    /// It is called on the primary.
     func slotsLeft(behindBy target: MemberID) -> String? {
         if slots.areKnown, slots.own == nil {
             return "the agent on \(me) has not read the list of logical slots from Postgres yet: wait, "
@@ -47,7 +51,8 @@ extension Node {
         return "\(target) has no copy of the newest logical slots yet: wait, and try again"
     }
 
-    /// A switchover that can still be called off. One for a shutdown or a broken disk goes on regardless.
+    /// The running switchover, if it may still be abandoned to protect a logical slot; otherwise nil. A
+    /// switchover continues regardless of slots if this node is being stopped or can't write its state file.
     fileprivate var optionalSwitchover: Switchover.Run? {
         guard let run = switchover.run, !run.isClosed, !isStopping, !store.isUnwritable else {
             return nil
@@ -59,10 +64,12 @@ extension Node {
         optionalSwitchover.flatMap { slotsLeft(behindBy: $0.target) }
     }
 
-    /// On the primary: a logical slot was created, dropped or advanced since the last round began.
+    /// Whether a logical slot on this primary was created, dropped or advanced since the agent last listed
+    /// the slots.
     var haveSlotsChanged: Bool { postgres.report?.slotDigest != slots.listedDigest }
 
-    /// On the primary: the standbys that consumers of failover slots can wait for.
+    /// The standbys for which the consumers of failover slots can wait (`synchronized_standby_slots`). The
+    /// list is empty unless this member is the primary.
     var awaitableStandbys: [SlotCare.Standby] {
         guard writesAsPrimary, let document else { return [] }
         let isNew = leadership?.primary.openedAt.map { now - $0 < Node.followTimeout } ?? true

@@ -1,5 +1,7 @@
 import Consensus
 
+/// The rules that take the primary through a switchover: checkpoint, wait for the target, block new clients,
+/// stop Postgres and give up the Raft leadership (docs/internals/switchover.md: Switchover).
 extension Rule {
     static let switchoverOvertaken = Rule(
         name: "switchover-overtaken",
@@ -63,7 +65,8 @@ extension Rule {
             if node.document?.durability.isQuorum == true, node.document?.canCount(run.target) != true {
                 return true
             }
-            // A target that streams from a relay would miss the end of the WAL.
+            // The target must be connected directly to the primary. A target that streams from a cascading
+            // standby would miss the last WAL.
             let mayCascade = node.document?.isMoving == true || node.view.hasCascades
             if mayCascade, !node.isConnected(run.target) { return true }
             return !node.raft.holdsNewest(run.target)
@@ -134,7 +137,9 @@ extension Rule {
 }
 
 extension Node {
-    /// Set while this primary takes no new clients and open sessions may finish their work.
+    /// The deadline until which open sessions may finish their work while this primary accepts no new
+    /// clients. This applies to a switchover, a restart, an upgrade and a demotion of the cluster. Nil if no
+    /// sessions are being drained.
     var drainsUntil: Instant? {
         if let since = isHeldForUpgrade ? upgrading.since : leadership?.demotion.since, writesAsPrimary,
             settings.drainTimeout > .zero
@@ -148,10 +153,11 @@ extension Node {
         return run.drainsUntil
     }
 
-    /// Holds new clients from now on, and tells the other nodes with a heartbeat.
+    /// Makes new clients wait from now on, and sends a heartbeat at once so that the other nodes do the same.
     mutating func closeClients() {
         let drains = settings.drainTimeout > .zero
-        // The proxies cut sessions at that time, and hundreds of backends need seconds to tell their clients.
+        // The proxies disconnect the remaining sessions at this deadline. It includes time for the shutdown,
+        // because hundreds of backends need seconds to send their last error message to their clients.
         let end = now + settings.drainTimeout + max(switchoverStopTimeout, Node.usualStopTimeout)
         switchover.closeClients(drainingUntil: drains ? end : nil, at: now)
         sessionMove?.close(draining: settings.drainTimeout, at: now)
@@ -163,18 +169,23 @@ extension Node {
         return propose(document, text)
     }
 
-    /// How long a switchover waits for Postgres to stop before the guard kills it. Outside the quorum modes
-    /// the wait is the full stop timeout, because unsent WAL may exist nowhere else.
+    /// How long a switchover waits for Postgres to stop before matriarch-guard, its parent process, kills it.
+    /// With asynchronous replication this is the full `stop_timeout`, because WAL that has not been sent may
+    /// exist nowhere else.
     var switchoverStopTimeout: Duration {
         guard let document, document.durability.isQuorum else { return settings.stopTimeout }
         guard let run = switchover.run, run.expectsSlowShutdown else { return Node.usualStopTimeout }
-        // That is enough to send the last WAL, which often spares this member a rewind.
+        // The other standbys suffice without this member, so the shutdown is cut short. Half a second is
+        // enough to send the last WAL, which often saves this member from needing a rewind.
         if isDispensable(for: run.target) { return .milliseconds(500) }
-        // The successor would wait for this member's crash recovery, which takes longer than its shutdown.
+        // If commits on the new primary need this member as a synchronous standby, allow a full shutdown.
+        // After a kill they would wait for this member's crash recovery, which takes longer.
         return document.leastAcknowledgements > 0 ? settings.stopTimeout : Node.usualStopTimeout
     }
 
-    /// The target, if the shutdown checkpoint is expected to outlast `switchoverStopTimeout`.
+    /// The switchover target, if replication is synchronous and the shutdown checkpoint is expected to be
+    /// slow; otherwise nil. The shutdown may then be killed at `switchoverStopTimeout`, so the agent first
+    /// waits for this member to flush the WAL.
     fileprivate var successorOfCutShutdown: Member? {
         guard let run = switchover.run, run.expectsSlowShutdown, document?.durability.isQuorum == true else {
             return nil
@@ -182,14 +193,16 @@ extension Node {
         return document?.member(run.target)
     }
 
-    /// The standbys that a stop does not wait for when clients are to write again after it.
+    /// The application names of the standbys that a planned shutdown does not wait for. Clients are waiting
+    /// to write again, and these standbys can get the missing WAL from the next primary.
     var standbysLeftBehind: [String] {
         document?.standbysLeftBehind(successor: switchover.run?.target) ?? []
     }
 
     private static let usualStopTimeout = Duration.seconds(5)
     private static let reconnectTime = Duration.seconds(5)
-    /// So much WAL after the last checkpoint stands for more changed pages than a disk writes in a moment.
+    /// The amount of WAL, in bytes, written after the last checkpoint from which the shutdown is expected to
+    /// be slow. That much WAL means more dirty pages than a disk can write quickly.
     private static let staleBytes: UInt64 = 128 << 20
 
     mutating func watchSwitchover() {
@@ -201,23 +214,28 @@ extension Node {
         if written ?? 0 > Node.staleBytes { switchover.checkpointBecameStale() }
     }
 
-    /// A target that has fallen behind or has started again since its last report is waited for. A node that
-    /// is being stopped rather turns to another member, unless the target only lags.
+    /// Whether the switchover waits for a target that is only temporarily unable to take over, for example
+    /// because it lags or has restarted since its last status report. A node that is being stopped waits only
+    /// for a lagging target, and otherwise chooses another member.
     fileprivate func awaitsTarget(of run: Switchover.Run) -> Bool {
         guard let region = document?.wantedRegion else { return false }
-        // Each standby seems to lag after the WAL switch that ends a quick checkpoint.
+        // Lag is ignored at the start of the switchover, because every standby appears to lag after the WAL
+        // switch that follows a quick checkpoint.
         if isCatchingUp(run.target, in: region) { return now - run.startedAt > Node.reconnectTime }
         return !isStopping && isAboutToBeAble(run.target, in: region)
     }
 
-    /// The target replays while clients still write, for as long as it gains on them.
+    /// Whether the switchover waits for the target to replay its WAL while clients still write. It waits
+    /// while the target is more than `maximum_lag_on_failover` behind, or is still reducing its lag.
     fileprivate func awaitsReplay(in run: Switchover.Run) -> Bool {
         guard hasMuchToReplay(run.target) else { return false }
         return backlog(of: run.target) != nil || now - run.progressedAt < Node.reconnectTime
     }
 
-    /// A reconnecting target, as each standby is once after its clone, is waited for while clients keep
-    /// writing. A checkpoint that stands still ends by itself.
+    /// Returns the reason to abandon the switchover, or nil if it can continue. The switchover waits for a
+    /// target that is reconnecting, as every standby does once after its clone, and clients keep writing
+    /// meanwhile. The checkpoint phase has no timeout here, because a stalled checkpoint operation ends by
+    /// itself.
     fileprivate func refusalToGoOn(with run: Switchover.Run) -> String? {
         let timeout = max(Timings.switchoverTimeout, raft.timings.bootWait * 2)
         if run.phase == .preparing, now - run.progressedAt > timeout {
@@ -230,7 +248,8 @@ extension Node {
         return refusal(of: run.target, unlessVoter: false, in: document?.wantedRegion)
     }
 
-    /// The document holds a switchover intent of this term that this primary is about to carry out.
+    /// Whether the cluster document holds a switchover request for this primary and this Raft term that has
+    /// not been started yet.
     var isSwitchoverPending: Bool {
         guard isOpen, !switchover.isRunning, !switchover.hasTriedIntent, let intent = document?.switchover
         else {

@@ -1,5 +1,10 @@
 import Consensus
 
+/// The rules for a switchover to a member that is not a voter (docs/internals/switchover.md: Switchover to a
+/// member without a vote).
+///
+/// Only a voter can become the primary, so the target first replaces one of the voters. This is called a
+/// *loan* of the vote. The previous voters are restored if the target does not become the primary.
 extension Rule {
     static let lendVote = Rule(
         name: "lend-vote",
@@ -62,20 +67,24 @@ extension Node {
         return !document.voters.isJoint && !document.voters.contains(run.target)
     }
 
-    /// The member acknowledged a round sent within two heartbeats plus the round trip. While the voters are
-    /// joint, and afterwards, its promise may be the only one that counts. So a round trip counts only as far
-    /// as the lease allows: over a slower link no member could keep a lease or win an election.
+    /// Whether `member` acknowledged a heartbeat that was sent within the last two heartbeat intervals plus
+    /// one round trip.
+    ///
+    /// During and after the change of voters, the leader's lease may depend on this member alone. So the
+    /// allowance for the round trip is capped at what the lease permits: over a slower link no member could
+    /// keep a lease or win an election.
     fileprivate func hasJustPromised(_ member: MemberID) -> Bool {
         guard let sent = raft.promised(by: member) else { return false }
         let roundTrip = min(raft.roundTrip(to: member) ?? .zero, raft.timings.roundTripBudget)
         return now - sent <= raft.timings.heartbeat * 2 + roundTrip
     }
 
-    /// The voters with `target` in place of one of them; nil when `target` votes already.
+    /// Returns the voters after `target` has replaced one of them, or nil if `target` is already a voter.
     ///
-    /// The vote is taken from an unreachable voter first, then one of the target's zone, then a witness, then
-    /// a member that never leads, then the last by name; from this leader only if it is the sole voter. In a
-    /// region move all votes move.
+    /// The voter to replace is chosen in this order: an unreachable voter, a voter in the target's zone, a
+    /// witness, a member that may never be the primary, and finally the last by name. This leader gives up
+    /// its own vote only if it is the sole voter. If the target is in another region, all votes move to that
+    /// region.
     func voters(lendingTo target: MemberID, in document: ClusterDocument) -> [MemberID]? {
         let current = document.voters.current
         guard !current.contains(target) else { return nil }
@@ -90,7 +99,8 @@ extension Node {
         return (current.filter { $0 != giver } + [target]).sorted()
     }
 
-    /// What a dry run says of the loan; nothing when the target votes already.
+    /// Returns the lines in which a switchover's dry run describes the change of voters. The list is empty if
+    /// `target` is already a voter.
     func loanSteps(_ target: MemberID, _ document: ClusterDocument) -> [String] {
         guard let voters = voters(lendingTo: target, in: document) else { return [] }
         let givers = document.voters.current.filter { !voters.contains($0) }.map(\.name)
@@ -105,8 +115,9 @@ extension Node {
         ]
     }
 
-    /// The voters that end a joint set: the new ones, or the former ones if a loan's target does not take
-    /// over.
+    /// The voters with which to finish a Raft joint configuration, or nil if no change of voters is in
+    /// progress. Normally these are the new voters. They are the previous voters if a vote was lent to a
+    /// switchover target that is not going to become the primary.
     var concludedVoters: [MemberID]? {
         guard let document, let next = document.voters.next else { return nil }
         guard let loan = document.loan else { return next }
@@ -114,8 +125,9 @@ extension Node {
         return switchover.run?.target == loan.target || document.isLoanKept ? lent : loan.before
     }
 
-    /// The former voters, when the loan is to be undone; nil when the voters stay as they are. A majority of
-    /// the former voters must still be reachable.
+    /// The voters to restore in order to undo the loan of a vote, or nil if the voters stay as they are. The
+    /// loan is undone only if a majority of the previous voters is reachable, because the leader would
+    /// otherwise lose its quorum.
     fileprivate var votersBeforeLoan: [MemberID]? {
         guard let document, let loan = document.loan, !document.isLoanKept,
             document.voters.current != loan.before, Voters(loan.before).isMajority(isReachable)
@@ -123,8 +135,9 @@ extension Node {
         return loan.before
     }
 
-    /// The switchover of a shutdown failed after a vote was lent. If this member stopped now, it could not
-    /// lead when it comes back alone.
+    /// Whether this primary delays its shutdown until a lent vote has been returned, after the switchover for
+    /// that shutdown failed. If this member stopped without its vote, it could not become the leader when it
+    /// restarts alone. The delay is limited to twice the switchover timeout.
     var takesVoteBackFirst: Bool {
         guard let stoppingSince = requests.stoppingSince, writesAsPrimary, document?.loan != nil else {
             return false
@@ -133,7 +146,8 @@ extension Node {
             * 2
     }
 
-    /// Advice for the operator when there is no leader, and none can be elected because of a lent vote.
+    /// Advice for the operator if no leader can be elected because a switchover changed the voters and was
+    /// then interrupted. Nil in any other situation.
     var strandedByLoan: String? {
         guard raft.leader == nil, let document = raft.hard.accepted?.document, let loan = document.loan
         else { return nil }
