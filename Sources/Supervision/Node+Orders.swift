@@ -1,6 +1,7 @@
 import Consensus
 
-/// Which parts of the node are told when an order to Postgres starts and ends.
+/// Updates the parts of the node when an order starts or finishes. An order (`PostgresOrder`) is an operation
+/// that the agent runs on the local Postgres, such as a start, a promotion or a clone.
 extension Node {
     mutating func start(_ order: PostgresOrder) {
         switch order {
@@ -20,7 +21,8 @@ extension Node {
             if hasSlotsToRelease { slots.stoppingToDrop(at: now) }
             if requests.stopOrdered() { leadership?.primary.stoppingForRestart() }
             if isHeldForUpgrade { leadership?.primary.stoppingForUpgrade() }
-        // What is in force is known again only when the order has succeeded.
+        // // While Postgres is being configured, its active configuration is unknown until the order
+        // succeeds.
         case .configure: postgres.forgetConfiguration()
         case .tendSlots(let care): beginSlotRound(care)
         case .fetchWAL: rejoin.fetching(atLag: ownReplayLag)
@@ -28,7 +30,8 @@ extension Node {
             .upgrade, .surveySource, .compareWAL:
             break
         }
-        // A round reads pg_wal, which a stopped or rewound Postgres no longer keeps as it is.
+        // // A foreground order cancels any running WAL archiving job. That job reads pg_wal, whose contents
+        // can change when Postgres is stopped or rewound.
         if order.kind.lane == .foreground, let round = jobs.archive { emit(.cancelOrder(round.id)) }
         emit(jobs.start(order, at: now))
         recordStart(of: order)
@@ -94,7 +97,8 @@ extension Node {
             }
             return
         }
-        // The order ends with the guard's proof of death, which may come before the guard's own report.
+        // // A stop succeeds only after `matriarch-guard` has confirmed that no Postgres process is left. The
+        // result of the stop can arrive before the guard's own report, so Postgres is marked as dead here.
         guard var report = fence.report, report.isPostgresAlive else { return }
         report.isPostgresAlive = false
         guardReported(report)

@@ -1,31 +1,38 @@
 public import Consensus
 
-/// One member of the cluster as a value: its election, the document, and the rules.
+/// The state machine of one cluster member. It holds the member's Raft state, the cluster document (the
+/// shared state that Raft replicates), and the rules that decide what the agent does next.
 ///
-/// The daemon feeds it the real world and the simulator a hostile one, and both run this code. `step` changes
-/// the state, lets the rules decide until they are content, and returns what to do.
+/// The daemon feeds a node real events, and the simulator feeds the same code simulated events and faults.
+/// `step` applies one event, evaluates the rules until they have nothing more to do, and returns the effects
+/// that the caller must carry out.
 ///
-/// Rules read the whole node. Each part is changed only by the transitions in its own file, and never sees
-/// the node. This file and `Node+Orders.swift` say which part is told of which event.
+/// A node consists of parts, such as `Fence` and `Jobs`. Rules can read the whole node. Each part is changed
+/// only by the methods in its own file, and has no access to the node. This file and `Node+Orders.swift` pass
+/// each event to the parts that it concerns.
 public struct Node: Sendable {
     public private(set) var settings: NodeSettings
     let me: MemberID
+    /// The identifier of this node's state directory. It tells apart machines that use the same member name.
     let instance: Instance
+    /// A random number that identifies this run of the agent process.
     let nonce: BootNonce
     let startedAt: Instant
-    /// This member's address on record when the agent started; nil if it was no member then.
+    /// The address that the cluster document listed for this member when the agent started. It is nil if the
+    /// node was not a member at that time.
     let addressAtStart: PeerAddress?
     private let rules: [Rule]
 
-    // What is on disk, or on its way there.
+    // // State that is stored in the state file, or is being written to that file.
     private(set) var raft: Raft<ClusterDocument>
-    /// Derived from the committed document, and made anew with each.
+    /// Values derived from the committed cluster document. They are recomputed after each commit.
     private(set) var view: DocumentView
     var store: StateStore
     var rollback: RollbackDetector
     var duplicates: DuplicateWatch
 
-    // What is known of the world.
+    // // What the agent has observed of Postgres, the machine, the other members, and the guard
+    // (`matriarch-guard`, the parent process of Postgres, which stops a primary whose lease has expired).
     var fence = Fence()
     private(set) var renewals = Renewals()
     var postgres = LocalPostgres()
@@ -36,18 +43,18 @@ public struct Node: Sendable {
     var readiness = Readiness()
     var partner = PartnerWatch()
 
-    // What is under way.
+    // // The state of work in progress.
     var jobs = Jobs()
     var bootstrap: Bootstrap
     var joining: Joining
-    /// Nil unless this member leads.
+    /// The state that belongs to this member's term as Raft leader; nil while the member is not the leader.
     var leadership: Leadership?
     var failover: Failover
     var rollCall = RollCall()
     var relocation: Relocation
     var switchover = Switchover()
     var sessionMove: SessionMove?
-    /// How many orders the proxies were given.
+    /// The number of commands (`MoveOrder`) that this node has sent to the proxies to move client sessions.
     var moveOrders: UInt64 = 0
     var rejoin = Rejoin()
     var syncReplication = SyncReplication()
@@ -59,21 +66,27 @@ public struct Node: Sendable {
     var alarms = Alarms()
     var writeTrail = WriteTrail()
 
-    // The step.
+    // // State that `step` itself maintains.
     private(set) var now: Instant
     private(set) var effects: [NodeEffect] = []
     public private(set) var decision = Decision(rule: "start", reason: nil)
-    /// When the rule of `decision` began to apply.
+    /// The time since which the rule named in `decision` has been chosen without interruption.
     private(set) var ruleSince: Instant
     private var fitness = Fitness.unfit
     private var pulse: Pulse
     private var hasExited = false
-    /// When `.tick` is due. It is stored, like `life`, because the caller asks for both after each step.
+    /// The time at which the caller must deliver the next `.tick` event. This value and `life` are stored
+    /// rather than computed, because the caller reads both after every step.
     public private(set) var nextWake: Instant
-    /// How far this boot of the agent has got with the state file. Each message carries it.
+    /// The state file's write numbers for this run of the agent: the number found at the start, and the
+    /// newest on disk. Every message carries them, so that peers can detect a member restored from a
+    /// snapshot.
     public private(set) var life: StateSequence
 
-    /// `sameBoot` tells that `promise` was read from this boot's tmpfs (or that its absence there is proven).
+    /// Creates a node from the contents of its state file.
+    ///
+    /// `promise` is the member's last promise to a leader not to vote for another member. `sameBoot` is true
+    /// if `promise` was read from tmpfs in the machine's current boot, or is proven to be absent from tmpfs.
     public init(
         settings: NodeSettings, durable: DurableState, promise: Promise?, sameBoot: Bool, nonce: BootNonce,
         seed: UInt64, now: Instant
@@ -83,7 +96,7 @@ public struct Node: Sendable {
             seed: seed, now: now, rules: Rule.all)
     }
 
-    /// Takes another table of rules, so that tests can see what each rule is needed for.
+    /// Creates a node with a custom rule table, so that tests can show what fails without a given rule.
     init(
         settings: NodeSettings, durable: DurableState, promise: Promise?, sameBoot: Bool, nonce: BootNonce,
         seed: UInt64, now: Instant, rules: [Rule]
@@ -110,14 +123,16 @@ public struct Node: Sendable {
         peers.admitPositions(of: systemToTell)
     }
 
-    /// The committed document: the only one that actions on Postgres may derive from.
+    /// The committed cluster document, or nil if the node has none yet. Actions on Postgres must be based on
+    /// this version only, because a later leader can overrule an uncommitted version.
     public var document: ClusterDocument? { raft.hard.committed?.document }
-    /// Whether the committed document lists this very instance.
+    /// Whether the committed document lists this member with the identifier of this node's state directory.
     public var isInCluster: Bool { view.isMember }
     public var term: Term { raft.term }
-    /// The timings of the cluster's lease.
+    /// The intervals and timeouts that are derived from the cluster's lease duration.
     public var timings: Timings { raft.timings }
-    /// The timings of the lease that this leader holds, which may still be the shorter one of before.
+    /// The intervals and timeouts of the lease that this leader actually holds. Just after the lease duration
+    /// was increased, they are still those of the previous, shorter lease.
     public var heldTimings: Timings { raft.heldTimings }
     public var isLeader: Bool { raft.isLeader }
     public var leader: MemberID? { raft.leader }
@@ -126,14 +141,17 @@ public struct Node: Sendable {
     public var promise: Promise? { raft.promise }
     public var hard: HardState<ClusterDocument> { raft.hard }
 
-    /// Takes new values of the settings that may change while the node runs. They count from their next use.
+    /// Replaces the node's settings after a configuration reload. Each new value takes effect at its next
+    /// use.
     public mutating func reload(_ settings: NodeSettings) { self.settings = settings }
 
-    /// Takes what was measured for the health checks, and changes nothing else.
+    /// Stores a measurement for the health checks. Unlike `step`, this method evaluates no rules.
     public mutating func take(_ sample: CheckSample) { health.sampled(sample) }
 
-    // MARK: the step
+    // // MARK: processing one event
 
+    /// Applies one event, evaluates the rules, and returns the effects that the caller must carry out in
+    /// order.
     public mutating func step(_ event: NodeEvent, at now: Instant) -> [NodeEffect] {
         invariant(now >= self.now, "time went backwards: \(now.nanoseconds) after \(self.now.nanoseconds)")
         self.now = now
@@ -155,7 +173,7 @@ public struct Node: Sendable {
 
     mutating func emit(_ effect: NodeEffect) { effects.append(effect) }
 
-    /// Emits the effect that ends this node, unless one was emitted already.
+    /// Emits an effect that terminates this node (`.exit` or `.startOver`), unless one was already emitted.
     mutating func end(with effect: NodeEffect) {
         if !hasExited { emit(effect) }
         hasExited = true
@@ -191,7 +209,7 @@ public struct Node: Sendable {
         if !isExcluded, now >= raft.nextWake { drive(.tick) }
     }
 
-    /// Repeats what has not been answered.
+    /// Runs the periodic tasks, most of which resend requests that have not been answered yet.
     private mutating func beat() {
         let isOpening = leadership != nil && leadership?.primary.openedAt == nil && !view.refusesWrites
         let isBusy =
@@ -211,7 +229,7 @@ public struct Node: Sendable {
         tellLeftBehind()
     }
 
-    /// The most rules that one event may set off; more means that two rules undo each other.
+    /// The maximum number of actions in one step. Reaching it means that two rules keep undoing each other.
     private static let decisionLimit = 24
 
     private mutating func decideUntilContent() {
@@ -269,9 +287,10 @@ public struct Node: Sendable {
         slots.checkInvariants()
     }
 
-    // MARK: what follows from the election
+    // // MARK: Raft and its effects
 
-    /// Steps Raft and carries out its effects. Handlers call it in their middle, so their order matters.
+    /// Passes an event to Raft and carries out Raft's effects immediately. Event handlers call this method
+    /// partway through their own work, so the position of the call within a handler matters.
     mutating func drive(_ event: Raft<ClusterDocument>.Event) {
         guard !isExcluded else { return }
         announcer.roundBegan()
@@ -305,7 +324,8 @@ public struct Node: Sendable {
         }
     }
 
-    /// Tells Raft whether, and how soon, this member may campaign.
+    /// Tells Raft whether this member may stand for election, and its rank, which sets how long it waits
+    /// first.
     private mutating func reportFitness() {
         let current = Fitness(mayLead: unfit == nil, rank: electionRank)
         guard current != fitness else { return }
@@ -313,7 +333,8 @@ public struct Node: Sendable {
         drive(.fitnessChanged(current))
     }
 
-    /// Lets an excluded member take part again. Raft was told nothing while the member was excluded.
+    /// Lets this member take part in elections again after it was excluded as restored from a snapshot or as
+    /// a duplicate machine. Raft received no events meanwhile, so its fitness and guard state are set again.
     mutating func endExclusion() {
         rollback.generationChanged()
         duplicates.forgetOriginal()
@@ -329,7 +350,7 @@ public struct Node: Sendable {
         peers.elected()
         announcer.elected()
         switchover.leadershipChanged()
-        // A failover must not wait for the next beat.
+        // // Run the periodic tasks now, so that a failover does not wait for their next scheduled run.
         pulse.hurry(now)
         record(.elected, .notice, "\(me) is the Raft leader in term \(term)")
     }
@@ -361,7 +382,7 @@ public struct Node: Sendable {
         connectPeers(document)
     }
 
-    // MARK: what follows from the guard and from Postgres
+    // // MARK: reports from the guard and from Postgres
 
     mutating func guardReported(_ report: GuardReport) {
         let before = fence.report
@@ -396,7 +417,9 @@ public struct Node: Sendable {
         fence.postgresIsGone()
         slots.postgresDied()
         readiness.postgresDied(at: now)
-        // A guard that died took its Postgres along. The new guard never saw it alive, but this leader did.
+        // // The exit is recorded only if Postgres is known to have been running. When the guard dies,
+        // Postgres dies too, and the restarted guard never sees Postgres alive. In that case the evidence is
+        // that this leader's Postgres had been accepting clients.
         guard wasSeenAlive || leadership?.primary.openedAt != nil else { return }
         leadership?.primary.died(at: now)
         drive(.beat)
@@ -411,7 +434,8 @@ public struct Node: Sendable {
         guard !isOfSuspension(report), postgres.reported(report) else { return }
         writeTrail.polled(report)
         replay.observe(report, limit: document?.maximumReplayTime)
-        // A person has changed a managed setting, so Postgres is configured again.
+        // // Somebody changed a setting that the agent manages. Forgetting the applied configuration makes
+        // the rules configure Postgres again.
         if report.hasDrifted, jobs.background == nil { postgres.forgetConfiguration() }
         if let position = report.position, servesStandbyCluster { peers.primaryReached(position, at: now) }
         if report.state == .primary, let position = report.position, writesAsPrimary {

@@ -1,47 +1,66 @@
 import Consensus
 
-/// What a rule asks for. Large payloads are boxed (`indirect`), as nearly every step asks for nothing.
+/// What a rule has decided that the node should do next. `Node.perform` carries the action out.
+///
+/// Cases with large payloads are `indirect` to keep the enum small, because nearly every evaluation of the
+/// rules returns `.wait`.
 enum Action: Hashable, Sendable {
-    /// Do nothing for now. The text says what the node waits for; nil when it waits for nothing.
+    /// Does nothing for now. The text describes what the node is waiting for, and is nil if the node is idle.
     case wait(String?)
+    /// Starts an operation on the local Postgres.
     case order(PostgresOrder)
     case cancelOrder(String)
     case kill(String)
+    /// Tells the guard (`matriarch-guard`, the fencing process) that Postgres may run as the primary until
+    /// the deadline of the current lease.
     case arm
+    /// Tells the guard that Postgres may no longer run as the primary.
     case disarm
-    /// Stand for a later term at once, for the sake of a suspended Postgres.
+    /// Starts an election for a new term immediately. A primary that was suspended when its lease expired can
+    /// continue only after its member has won a new term.
     case campaign
+    /// Saves a new record of the data directory's state in the agent's state file.
     indirect case write(DataRecord)
-    /// Record that the data is to be cloned again or rewound, and report the reason.
+    /// Marks the data directory as needing a new clone or a rewind, and logs an event with the given reason.
     indirect case giveUp(DataRecord, String)
+    /// Proposes a new version of the cluster document to Raft. The text is logged as an event unless it is
+    /// empty.
     case propose(ClusterDocument, String)
-    /// Continue as the primary in a new term.
+    /// Proposes the given cluster document, which keeps this member as the primary in a new Raft term.
     case resume(ClusterDocument)
-    /// Reserve a timeline, and record the intent to promote in the same write.
+    /// Proposes the given cluster document, which reserves a timeline number for this member's promotion. The
+    /// same write of the state file records that the member intends to promote.
     case reserve(ClusterDocument)
-    /// Begin to remove a member that was silent too long.
+    /// Begins to remove a member that has been unreachable for too long.
     case removeDead(MemberID, ClusterDocument)
-    /// Release the term. The local Postgres is proven to be dead, doomed or in recovery.
+    /// Gives up the Raft leadership so that a successor need not wait for the lease to expire. The local
+    /// Postgres must be unable to write: it is dead or in recovery, or all its processes have SIGKILL
+    /// pending.
     case release(to: MemberID?, String)
-    /// Fetch from a frozen member the WAL that this leader lacks.
+    /// Fetches the WAL that this leader lacks from the given standby, up to the given position. That standby
+    /// has stopped receiving WAL for the failover.
     case pull(MemberID, Position)
     case beginSwitchover(MemberID)
-    /// Propose a switchover that this member wants without an operator's command.
+    /// Proposes a switchover that this member has decided on by itself, without an operator's command.
     indirect case offerSwitchover(ClusterDocument, String)
-    /// Restart a standby, or leave the primary role, to end a fault of readiness.
+    /// Restarts Postgres on this standby to fix a failed readiness check.
     case restartToRepair
+    /// Switches over to the given member because this primary fails a readiness check.
     case switchOverToRepair(MemberID)
-    /// Step down without releasing the term, so that the lease runs out.
+    /// Steps down as Raft leader without an early release of the lease. The other members must wait for the
+    /// lease to expire before they elect a new leader.
     case abdicate(String)
+    /// Makes the proxies hold new client connections during a switchover.
     case closeClients
     indirect case orderProxies(MoveOrder)
     case markSwitchoverStopped
     case abandonSwitchover(String)
     case exit
-    /// Discard this instance's state and start again as a new instance.
+    /// Discards the agent's state and starts again as a new instance, which must rejoin the cluster.
     case startOver
 
-    /// What `status` and `explain` say that the node waits for.
+    /// The text that `matriarch status` and `matriarch explain` show for this action: what the node is
+    /// waiting for, or why Postgres is being killed. It is nil for all other actions.
     var reason: String? {
         if case .wait(let text) = self { return text }
         if case .kill(let text) = self { return text }
@@ -50,9 +69,10 @@ enum Action: Hashable, Sendable {
 }
 
 extension Node {
-    /// Carries an action out.
+    /// Carries out the action that a rule has chosen.
     ///
-    /// - Returns: whether the rules are asked again. They are not when the node must wait for an event.
+    /// - Returns: true if the rules should be evaluated again in this step, and false if the node must wait
+    ///   for the next event.
     mutating func perform(_ action: Action) -> Bool {
         switch action {
         case .wait: return false
@@ -85,15 +105,16 @@ extension Node {
         return true
     }
 
-    /// Makes a request whose result arrives only with a later event.
+    /// Runs `request`, whose result arrives only with a later event. Always returns false, so that `perform`
+    /// ends the evaluation of the rules for this step.
     private mutating func awaiting(_ request: (inout Node) -> Void) -> Bool {
         request(&self)
         return false
     }
 
     private mutating func startOver() {
-        // A half-cloned or half-rewound directory stays marked as unusable. Any other must be validated
-        // again.
+        // // A data directory whose clone or rewind was interrupted stays marked as unusable. Any other data
+        // directory must be validated again.
         let isTorn = store.data.state == .cloning || store.data.state == .rewinding
         let origin = Belonging(cluster: clusterID ?? "", peers: peers.links)
         end(with: .startOver(keeping: isTorn ? .cloning : .none, from: origin))

@@ -1,41 +1,53 @@
 import Consensus
 
-/// What the rules ask of the committed document at every step, computed once for each commit.
+/// A cache of the values that the rules derive from the committed cluster document (the cluster's shared
+/// state, which Raft replicates).
 ///
-/// An idle member steps many times a second and its document changes once a month.
+/// The values are computed once for each commit, because even an idle member evaluates its rules many times a
+/// second, while the document may change only once a month.
 final class DocumentView: Sendable {
-    /// The version of the document that this view was computed from.
+    /// The version of the committed document from which these values were computed.
     let version: Version
     let clusterID: String?
-    /// The record of this very instance.
+    /// This member's entry in the document. It is nil if the member is not listed, or is listed with another
+    /// `Instance` (the identifier of a state directory).
     let mine: Member?
     let isMember: Bool
     let isWitness: Bool
     let primary: PrimaryRecord?
     let isPrimaryMine: Bool
+    /// The record of the promotion that started the primary's timeline; nil if there is no primary yet.
     let lineage: Lineage?
+    /// Whether the primary's promotion is complete, so that standbys may follow its timeline.
     let hasOpenLineage: Bool
     let waitsForStandby: Bool
     let maySuspendPrimary: Bool
-    /// The physical slots that this member keeps: one for each other data member, sorted.
+    /// The sorted names of the physical replication slots that this member keeps, one for each other data
+    /// member.
     let slots: [String]
     let asPrimary: ManagedConfiguration?
     let asStandby: ManagedConfiguration?
-    /// Where this member streams from as a valid standby, and while its data is not validated yet.
+    /// The server from which this member streams WAL once its data is valid: the primary or a cascading
+    /// standby. It is nil if the document does not list this member or names no server for it.
     let upstream: Upstream?
+    /// Like `upstream`, but for the time before this member's data is validated. The member then bypasses any
+    /// cascading standby, and uses an `application_name` that never counts as a synchronous standby.
     let joiningUpstream: Upstream?
     let relayRegions: [RelayRegion]
-    /// In milliseconds; nil when no change of the lease is pending.
+    /// The lease duration that an operator has requested, in milliseconds; nil if no change is pending.
     let wantedLease: Int64?
     let security: Security?
-    /// A member is tagged `replicatefrom`, or still streams as such a tag said.
+    /// Whether any member has the tag `replicatefrom`, or is still assigned the upstream that this tag chose.
     let hasCascades: Bool
     let hasZones: Bool
+    /// Whether this is a standby cluster, which replicates from an external primary, called its source.
     let followsSource: Bool
-    /// The cluster is demoted, and its source is not promoted yet.
+    /// Whether this cluster has been demoted to become a standby cluster, and is waiting for its future
+    /// source to be promoted.
     let isDemoting: Bool
     let hasPartner: Bool
-    /// Freezes of this term and of earlier ones are over.
+    /// The latest Raft term whose freeze has ended. In a freeze, a failover stops the standbys from receiving
+    /// WAL. A standby that was frozen in this term or an earlier one may stream again.
     let thawedTerm: Term
     let isReleased: Bool
     let diskLimit: Int?
@@ -56,7 +68,8 @@ final class DocumentView: Sendable {
         isDemoting = document?.demotion != nil
         hasPartner = document?.partner != nil
         thawedTerm = max(document?.primary?.epoch ?? 0, max(document?.sourceSince ?? 0, 1) - 1)
-        // The leader of a standby cluster has never been primary.
+        // // In a standby cluster, the document's `primary` names the leader that streams from the source.
+        // Epoch 0 means that this leader has never run as a primary.
         let hasBeenPrimary = document?.source == nil || document?.primary?.epoch != 0
         isPrimaryMine = mine != nil && document?.primary?.member == me && hasBeenPrimary
         lineage = document?.currentLineage
@@ -83,12 +96,12 @@ final class DocumentView: Sendable {
 
     var refusesWrites: Bool { followsSource || isDemoting }
 
-    /// Whether the committed document differs from the one that this view was computed from.
+    /// Returns whether the committed document has changed since these values were computed.
     func isOutdated(by hard: HardState<ClusterDocument>) -> Bool { hard.committedVersion != version }
 }
 
 extension ClusterDocument {
-    /// The addresses of the witnesses and proxy members, by their names.
+    /// The addresses of the members that run no Postgres (witnesses and proxy members), keyed by member name.
     public var membersWithoutData: [String: String] {
         Dictionary(members.filter { $0.kind != .data }.map { ($0.id.name, $0.address) }) { $1 }
     }
@@ -98,7 +111,8 @@ extension ClusterDocument {
     ) -> ManagedConfiguration {
         let active = activeLineages.map(\.timeline)
         var newest = active.first
-        // A start may also follow the timeline that is reserved for this member and not open yet.
+        // // If a timeline is reserved for this member's unfinished promotion, Postgres may follow that
+        // timeline when it starts.
         if let lineage = currentLineage, lineage.status == .reserved, lineage.member == me {
             newest = lineage.timeline
         }
@@ -123,7 +137,10 @@ extension ClusterDocument {
         return configuration
     }
 
-    /// - Parameter relay: the cascading standby to stream from; nil to stream from the primary.
+    /// Returns the connection settings with which `member` streams WAL, or nil if it has no server to stream
+    /// from.
+    ///
+    /// - Parameter relay: the cascading standby to stream from, or nil to stream from the primary.
     fileprivate func upstream(for member: Member, named name: String, from relay: Member?) -> Upstream? {
         guard let primary, let source = relay ?? self.member(primary.member),
             self.source == nil || source.id != member.id

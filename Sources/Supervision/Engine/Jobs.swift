@@ -1,36 +1,44 @@
 import Consensus
 
-/// An order that is running.
+/// A running operation on the local Postgres, such as a start, a clone or a checkpoint. `order` describes the
+/// operation.
 struct Job: Sendable {
     let id: JobID
     let order: PostgresOrder
     let since: Instant
     fileprivate(set) var progress: String?
-    /// When `progress` last changed.
+    /// The time at which the text in `progress` last changed; nil before the first progress report.
     fileprivate(set) var progressedAt: Instant?
-    /// A clone that copies nothing yet passes its turn to another member.
+    /// Whether the job last reported that it is waiting rather than working. A waiting clone is not reported
+    /// as copying, so that another member can have its turn to clone.
     fileprivate(set) var isWaiting = false
     fileprivate(set) var isCancelled = false
-    /// Postgres was being stopped while it ran, which ends its sessions.
+    /// Whether this job overlapped with a stop of Postgres. A stop terminates the job's database sessions, so
+    /// a failure of the job is then expected.
     fileprivate(set) var ranBesideStop = false
-    /// When an event last reported the job's progress.
+    /// The time at which the job's progress was last logged as an event; nil if it has not been logged yet.
     fileprivate var progressRecordedAt: Instant?
 }
 
-/// The orders that run, one in each lane, and those that have failed.
+/// Tracks the running operations on the local Postgres, and the recent failures that delay their retries.
+///
+/// Each kind of operation belongs to a lane (`OrderKind.Lane`). A lane runs one job at a time, and different
+/// lanes run concurrently.
 struct Jobs: Sendable {
+    /// The most recent failure of one kind of operation.
     struct Failure: Sendable {
         let kind: OrderKind
         let reason: String
         let at: Instant
-        /// Failures in a row, counted up to 6.
+        /// The number of consecutive failures, capped at 6.
         let count: Int
 
-        /// The wait doubles from half a second to 16 s.
+        /// The earliest time for the next attempt. The delay doubles with each failure, from 0.5 s up to 16
+        /// s.
         var retryAt: Instant { at + .milliseconds(250) * (1 << count) }
     }
 
-    /// The least time between two events about the progress of one order.
+    /// The minimum interval between two logged events about the progress of one job.
     private static let progressInterval = Duration.seconds(10)
 
     private(set) var foreground: Job?
@@ -39,7 +47,8 @@ struct Jobs: Sendable {
     private(set) var archive: Job?
     private(set) var upgrade: Job?
     private(set) var partner: Job?
-    /// At most one for each kind, the newest last. Two kinds that fail in turn keep their own backoff.
+    /// The latest failure of each kind of operation, with the newest last. Each kind has its own entry, so
+    /// that two kinds that fail alternately do not reset each other's backoff.
     private var failures: [Failure] = []
     private var nextID: JobID = 1
 
@@ -61,21 +70,24 @@ struct Jobs: Sendable {
         return .postgres(job.id, order)
     }
 
-    /// - Returns: the job in the foreground; nil when there is none, or it is cancelled already.
+    /// Marks the foreground job as cancelled and returns it. Returns nil if there is no foreground job, or if
+    /// that job was already cancelled.
     mutating func cancelForeground() -> Job? {
         guard foreground?.isCancelled == false else { return nil }
         foreground?.isCancelled = true
         return foreground
     }
 
-    /// - Returns: the checkpoint of a switchover, if one runs.
+    /// Marks the checkpoint that prepares a switchover as cancelled and returns its job. Returns nil if no
+    /// checkpoint for a switchover is running.
     mutating func cancelSwitchoverCheckpoint() -> Job? {
         guard case .checkpoint(.some, _) = checkpoint?.order else { return nil }
         checkpoint?.isCancelled = true
         return checkpoint
     }
 
-    /// - Returns: the job that prepares the clients for a stop, if one runs.
+    /// Marks the job that prepares client sessions for a shutdown as cancelled and returns it. Returns nil if
+    /// that job is not running.
     mutating func cancelClientStep() -> Job? {
         guard case .clients = checkpoint?.order else { return nil }
         checkpoint?.isCancelled = true
@@ -86,7 +98,8 @@ struct Jobs: Sendable {
         checkpoint?.id == id && checkpoint?.isCancelled == true
     }
 
-    /// - Returns: the job, when an event about its progress is due.
+    /// Stores a job's progress report. Returns the job if it is time to log its progress as an event, and nil
+    /// otherwise.
     mutating func progressed(_ id: JobID, _ text: String, isWaiting: Bool, at now: Instant) -> Job? {
         let lane: OrderKind.Lane =
             checkpoint?.id == id ? .checkpoint : upgrade?.id == id ? .upgrade : .foreground
@@ -99,8 +112,10 @@ struct Jobs: Sendable {
         return job
     }
 
-    /// - Parameter error: nil when the order succeeded.
-    /// - Returns: nil when no such job runs.
+    /// Removes a finished job, and records its failure or clears the earlier failures of its kind.
+    ///
+    /// - Parameter error: the reason for the failure, or nil if the job succeeded.
+    /// - Returns: the finished job, or nil if no job with this `id` is running.
     mutating func finished(_ id: JobID, error: String?, at now: Instant) -> Job? {
         let running = [background, checkpoint, archive, upgrade, partner, foreground]
         guard let job = running.first(where: { $0?.id == id }) ?? nil else { return nil }
@@ -113,10 +128,12 @@ struct Jobs: Sendable {
         return job
     }
 
-    /// A successful start in either role clears the failed starts of both.
+    /// Clears the failures to start Postgres, both as a standby and as the primary, after a successful start
+    /// in either role.
     mutating func postgresStarted() { forgetFailures(of: [.startStandby, .startPrimary]) }
 
-    /// Failures on the old data say nothing about the new data.
+    /// Clears the failures that depended on the old contents of the data directory, so that they do not delay
+    /// operations on the new data.
     mutating func dataReplaced() {
         forgetFailures(of: [.startStandby, .startPrimary, .rewind, .freeze, .compareWAL])
     }

@@ -1,11 +1,14 @@
 import Consensus
 
-/// What a leader knows and has done in its own term. It is made at the election and dropped on stepping down.
+/// The state that a Raft leader keeps for one term. It is created when the member wins the election, and
+/// discarded when the member steps down.
 struct Leadership: Sendable {
     let startedAt: Instant
-    /// When this member first stood for election, having noticed the failure.
+    /// The time at which this member first stood for election after it noticed that the previous leader had
+    /// failed.
     let detectedAt: Instant
-    /// When the previous leader was last heard. The failure happened between then and `detectedAt`.
+    /// The time at which this member last heard from the previous leader. That leader failed between this
+    /// time and `detectedAt`.
     let lastHeard: Instant
 
     var promotion: Promotion
@@ -14,9 +17,12 @@ struct Leadership: Sendable {
     var source = SourceWatch()
     var demotion = DemotionRun()
     var relays = RelayWatch()
-    /// Each member that is tagged `replicatefrom` counts as a region of its own here.
+    /// Monitors the standbys that stream from another standby because of the tag `replicatefrom`.
+    /// `RelayWatch` tracks problems by region, so each of these standbys is entered as a region of its own.
     var cascades = RelayWatch()
-    /// Since when the documents that this leader has committed have had an `AccessPassage`.
+    /// The time since which this leader's committed cluster documents have contained an `AccessPassage`,
+    /// which marks a change of the pg_hba.conf rules in progress. It is nil while there is no
+    /// `AccessPassage`.
     private(set) var passageSince: Instant?
 
     init(term: Term, startedAt: Instant, detectedAt: Instant, lastHeard: Instant) {

@@ -1,4 +1,6 @@
-// The rules that wait for Postgres, and the events and retries of orders.
+// // An order is an operation that the agent runs on the local Postgres, such as a start or a clone. This
+// file has the rules that wait for a running order or for the first inspection of Postgres, the events that
+// are logged about orders, and the check of an order's retry delay.
 
 extension Rule {
     static let orderRunning = Rule(
@@ -71,7 +73,8 @@ extension Node {
         record(.cancelled, .notice, "\(me) cancelled \(job.order.kind.activity): \(reason)")
     }
 
-    /// Whether the backoff after the last failure of this kind of order is over.
+    /// Returns whether an operation of this kind may start now: either the last attempt did not fail, or the
+    /// retry delay after the failure has passed.
     func mayTry(_ kind: OrderKind) -> Bool { jobs.failure(of: kind).map { now >= $0.retryAt } ?? true }
 
     var failureText: String? { jobs.lastFailure.map { "\($0.kind.activity) failed: \($0.reason)" } }

@@ -1,9 +1,10 @@
 import Consensus
 
-/// When the node next repeats the requests that have not been answered.
+/// The timer for the node's periodic tasks, most of which resend unanswered requests.
 ///
-/// Once due, the beat runs with any event, mostly a heartbeat. The beat wakes the agent only when no event
-/// comes, because wake-ups are most of what an idle agent costs.
+/// Once the time `due` has passed, the tasks run together with the next event, which is usually a Raft
+/// heartbeat. The timer itself wakes the agent only if no event arrives by the time `latest`, because
+/// wake-ups account for most of an idle agent's CPU time.
 struct Pulse: Sendable {
     private(set) var due: Instant
     private(set) var latest: Instant
@@ -12,7 +13,10 @@ struct Pulse: Sendable {
 
     mutating func hurry(_ now: Instant) { (due, latest) = (now, now) }
 
-    /// - Parameter isBusy: clients wait for a bootstrap, a cold start, a failover or a switchover.
+    /// Schedules the next run of the periodic tasks.
+    ///
+    /// - Parameter isBusy: whether clients are waiting for a bootstrap, a cold start, a failover or a
+    ///   switchover. If so, the next run is at most 50 ms away.
     mutating func beat(at now: Instant, heartbeat: Duration, isBusy: Bool) {
         due = now + (isBusy ? min(.milliseconds(50), heartbeat) : heartbeat)
         latest = isBusy ? due : due + heartbeat / 2

@@ -1,8 +1,12 @@
 import Consensus
 
-/// What this node sends to its peers, and over which links.
+/// Sends messages to the other members, and chooses the peers to which the agent keeps connections (links).
 extension Node {
-    /// Wraps a Raft message with its beacon, roster or report, and picks the link for its kind.
+    /// Returns the effect that sends a Raft message to `member`.
+    ///
+    /// Depending on its kind, the message also carries the leader's announcement about the primary
+    /// (`beacon`), the leader's list of all members' status reports (`roster`), or this member's own status
+    /// (`report`). An answer goes back on the connection that `member` opened, if there is one.
     mutating func dispatch(_ message: Message<ClusterDocument>, to member: MemberID) -> NodeEffect {
         var envelope = Envelope(cluster: clusterID, body: .consensus(message))
         envelope.alarmVersion = alarms.openVersion
@@ -13,7 +17,8 @@ extension Node {
         case .timeoutNow, .release:
             envelope.beacon = currentBeacon()
         case .appendAnswer, .offer:
-            // The report lets members know each other's presence and WAL position even without a leader.
+            // // The attached status report tells the recipient that this member is alive and where its WAL
+            // ends, even while the cluster has no leader.
             envelope.report = ownReport()
         case .preVote, .vote, .voteAnswer: break
         }
@@ -30,8 +35,8 @@ extension Node {
 
     var clusterID: String? { view.clusterID ?? raft.hard.accepted?.document.clusterID }
 
-    /// Sends the committed document to members that were just removed. It is the last message before their
-    /// links close.
+    /// Sends the committed cluster document to the members that were just removed, so that they learn of
+    /// their removal. This is the last message before the connections to those members are closed.
     mutating func tellRemovedMembers(_ entry: Entry<ClusterDocument>) {
         let document = entry.document
         for gone in document.removed
@@ -41,8 +46,9 @@ extension Node {
         }
     }
 
-    /// Keeps links to all members of the document. A node that is not listed, or has moved, also uses the
-    /// addresses from its settings and from redirects.
+    /// Updates the list of addresses to which the agent keeps connections. The list covers all other members
+    /// in the cluster document. A node that the document does not list, or whose address has changed, also
+    /// connects to the seed addresses in its settings and to the addresses that peers have redirected it to.
     mutating func connectPeers(_ document: ClusterDocument?) {
         let forced = raft.isGenerationCommitted ? nil : raft.hard.accepted?.document.members
         let newer = relocation.binding?.members ?? forced ?? []
@@ -52,7 +58,8 @@ extension Node {
         if let document, document.instance(of: me) == instance, !hasMoved || relocation.binding != nil {
             addresses += document.leftBehind.map(\.peerAddress)
         } else if hasMoved, raft.isForsaken, forced == nil {
-            // Members may have taken each other's addresses, so any of them may answer at each.
+            // // Members may have swapped addresses, so no particular member is expected at any of these
+            // addresses.
             addresses = (addresses + claimants.map(\.peerAddress) + settings.seeds + joining.hintedPeers).map
             {
                 PeerAddress(member: nil, host: $0.host, port: $0.port)
@@ -70,7 +77,7 @@ extension Node {
 }
 
 extension Raft.StepDownReason {
-    /// The reason in an event, after the former leader's name.
+    /// The reason for stepping down, worded for the event "pg1 is no longer the Raft leader of term 7: …".
     var text: String {
         switch self {
         case .higherTerm: "a newer Raft term has begun"

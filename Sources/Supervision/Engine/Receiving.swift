@@ -1,7 +1,12 @@
 import Consensus
 
-/// Messages from peers.
+/// Checks the messages that arrive from other agents, and passes each one to its handler.
 extension Node {
+    /// Handles one incoming message. Messages from another cluster, from a duplicate of a member's machine,
+    /// or from a member that was restored to an older state are filtered out first.
+    ///
+    /// - Parameter channel: the connection on which the message arrived if the sender opened it, and nil if
+    ///   this node opened it.
     mutating func receive(
         _ envelope: Envelope, from sender: Sender, at origin: LinkOrigin, on channel: Channel?
     ) {
@@ -39,8 +44,9 @@ extension Node {
         case .foundingGrant(let cluster): takeGrant(cluster, from: sender)
         case .consensus(let message):
             guard accepts(sender, message), !isBarredByBinding(message, from: sender) else { return }
-            // A vote counts only on the link that the candidate itself opened to the voter's address on
-            // record.
+            // // A vote counts only if it arrives on the connection that this candidate opened to the voter's
+            // address in the cluster document (`channel` is then nil). This keeps a copy of the voter's
+            // machine at another address from voting.
             if case .voteAnswer = message, channel != nil { return }
             if raft.isOfThisGeneration(message) { attend(envelope, from: sender) }
             drive(.received(message, from: sender))
@@ -53,7 +59,9 @@ extension Node {
             if isMember(sender) { takeForwarded(command, id: id, from: sender, on: channel) }
         case .commandAnswer(let id, let answer): takeAnswer(answer, id: id)
         case .news:
-            // A new machine is reminded before it has a committed document.
+            // // A peer can remind this member of the alarms that its previous agent had raised. The reminder
+            // is handled before the membership check, because a new machine has no committed cluster document
+            // yet.
             if let keys = envelope.formerAlarms {
                 alarms.reminded(of: keys.filter { $0.member == me.name }, at: now)
             }
@@ -66,20 +74,26 @@ extension Node {
         }
     }
 
-    /// A member that was away while it was removed, or left behind, still believes that it is a member. The
-    /// committed document tells it otherwise.
+    /// Sends the committed cluster document to a former member. A node that was unreachable while it was
+    /// removed, or dropped by `matriarch quorum force`, believes that it is a member until it sees this
+    /// document.
     private mutating func tellRemoved(_ channel: Channel?) {
         guard let channel, let entry = raft.hard.committed else { return }
         let offer = Message.offer(term: entry.version.term, entry, committed: entry.version)
         send(.consensus(offer), to: .channel(channel))
     }
 
-    /// Whether to accept a Raft message. Members are accepted, and so is a sender whose document admits this
-    /// node or lists the sender in this cluster.
+    /// Returns whether a Raft message from `sender` may be passed to Raft.
+    ///
+    /// Messages from known members are accepted. An unknown sender is accepted only if its message carries a
+    /// cluster document that lists the sender and belongs to this node's cluster. If this node has no cluster
+    /// document yet and has not agreed to a bootstrap, the carried document must also list this node.
     private func accepts(_ sender: Sender, _ message: Message<ClusterDocument>) -> Bool {
         let known = raft.hard.accepted?.document
         if known?.instance(of: sender.member) == sender.instance { return true }
-        // A member that begins a new generation must hear whether the old generation is still alive.
+        // // `matriarch quorum force` starts a new generation of terms with other voters. The member that
+        // started it must still hear members of the old generation, to learn whether they have a working
+        // leader.
         if isMember(sender), !raft.isOfThisGeneration(message) { return true }
         let entry: Entry<ClusterDocument>? =
             switch message {
@@ -96,7 +110,9 @@ extension Node {
         return document.instance(of: me) == instance
     }
 
-    /// Takes the beacon, the report and the roster that come with a Raft message.
+    /// Processes the data attached to a Raft message: the sender's status (`report`), the leader's
+    /// announcement about the primary (`beacon`), and the leader's list of all members' status reports
+    /// (`roster`).
     private mutating func attend(_ envelope: Envelope, from sender: Sender) {
         if let report = envelope.report { hear(report, from: sender) }
         compareAlarms(in: envelope, with: sender.member)

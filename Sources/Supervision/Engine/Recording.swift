@@ -1,5 +1,6 @@
 import Consensus
 
+/// Creates entries for the event history that `matriarch events` prints.
 extension Node {
     func newEvent(_ kind: EventKind, _ level: EventRecord.Level, _ text: String) -> EventRecord {
         EventRecord(

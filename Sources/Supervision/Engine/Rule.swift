@@ -1,13 +1,16 @@
-/// One row of the table that decides what a member does next. The first that applies wins.
+/// One row of the decision table that determines what a member does next. The rules are checked in order, and
+/// the first rule that applies chooses the action.
 ///
-/// It is a class only because each step asks a hundred rules, and taking a struct out of the table copies its
-/// strings.
+/// `Rule` is a class only for speed. About a hundred rules are checked for every event, and reading a struct
+/// from the table would copy its strings each time.
 final class Rule: Sendable {
-    /// Appears in the agent's log, events, `status` and `explain`.
+    /// The rule's name, as shown in the agent's log, in events, and by `matriarch status` and `matriarch
+    /// explain`.
     let name: String
-    /// The reason that the rule exists, for `explain` and the manual.
+    /// The reason why the rule exists, as shown by `matriarch explain` and in the manual.
     let why: String
-    /// What an operator can do when this rule keeps clients waiting for long; nil when only waiting helps.
+    /// Advice for the operator in case this rule keeps clients waiting for a long time. It is nil if the
+    /// operator can only wait.
     let remedy: String?
     let applies: @Sendable (Node) -> Bool
     let action: @Sendable (Node) -> Action
@@ -25,11 +28,13 @@ final class Rule: Sendable {
 }
 
 extension Rule {
-    /// A rule by which the primary proposes a change of the document.
+    /// Returns a rule that proposes a change to the cluster document (the shared state that Raft replicates).
+    /// The rule applies only on the primary, or on the leader of a standby cluster.
     ///
     /// - Parameters:
-    ///   - find: returns the next thing to change; nil when there is none. A key path would copy the node.
-    ///   - change: changes the document and returns the text of the event.
+    ///   - find: returns the next item that needs a change, or nil if there is none. Pass a closure, because
+    ///     a key path would copy the whole node.
+    ///   - change: applies the change to the document, and returns the text of the event to log.
     static func primaryChange<Matter>(
         _ name: String, why: String, _ find: @escaping @Sendable (Node) -> Matter?,
         _ change: @escaping @Sendable (inout ClusterDocument, Matter) -> String
@@ -44,7 +49,8 @@ extension Rule {
     }
 }
 
-/// The rule that was chosen last and what it waits for, for the agent's log, `status` and `explain`.
+/// The name of the rule that was chosen last, and what that rule is waiting for. Both are shown in the
+/// agent's log, and by `matriarch status` and `matriarch explain`.
 public struct Decision: Hashable, Sendable {
     public var rule: String
     public var reason: String?

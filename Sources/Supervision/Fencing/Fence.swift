@@ -1,23 +1,31 @@
 import Consensus
 
-/// What the guard last reported, and what it was last asked (protocol: The guard).
+/// The agent's record of the guard's latest report, and of the latest requests sent to the guard
+/// (docs/internals/guard.md).
 ///
-/// Rules repeat a request at each step until the guard has carried it out. `Fence` limits how often the
-/// request is sent.
+/// The guard is `matriarch-guard`, the parent process of Postgres. The agent *arms* the guard to let Postgres
+/// run as the primary for one Raft term (the *epoch*) until a deadline. At the deadline the guard kills or
+/// suspends Postgres.
+///
+/// The agent's rules repeat a request at every event until the guard has carried it out, so `Fence` limits
+/// how often each request is actually sent.
 struct Fence: Sendable {
     private static let armInterval = Duration.milliseconds(100)
     private static let killInterval = Duration.milliseconds(500)
 
-    /// Nil while the guard does not answer.
+    /// The guard's latest report; nil before the first report, and while the guard does not answer.
     private(set) var report: GuardReport?
     private(set) var lostAt: Instant?
-    /// When the killing of the local Postgres began, while that is still alive.
+    /// The time at which the agent or the guard began to kill the local Postgres. It is nil if no kill is in
+    /// progress, and is reset once all Postgres processes are gone.
     private(set) var killingSince: Instant?
-    /// The newest term in which this member led and was overtaken by a later one.
+    /// The latest Raft term in which this member was the leader and had to step down because it saw a higher
+    /// term; 0 if that has not happened.
     private(set) var overthrownTerm: Term = 0
-    /// When a suspended Postgres was last woken.
+    /// The time at which Postgres last continued after the guard had suspended it; nil if that has not
+    /// happened.
     private(set) var wokeAt: Instant?
-    /// The guard was last asked to suspend Postgres at the deadline.
+    /// Whether the latest request told the guard to suspend Postgres at the deadline instead of killing it.
     private(set) var suspends = false
     private var armAskedAt: Instant?
     private var disarmAskedAt: Instant?
@@ -40,7 +48,8 @@ struct Fence: Sendable {
         return .armGuard(epoch: epoch, deadline: deadline, suspends: suspends)
     }
 
-    // Each request returns nil when the guard was asked the same a moment ago.
+    // // `arm`, `disarm` and `kill` are rate-limited: each returns nil if the same kind of request was sent
+    // to the guard too recently.
 
     mutating func arm(epoch: Term, until deadline: Instant, suspends: Bool, at now: Instant) -> NodeEffect? {
         guard Self.takeTurn(&armAskedAt, every: Self.armInterval, at: now) else { return nil }

@@ -1,6 +1,11 @@
 import Consensus
 
-// The rules that arm the guard, and that end a Postgres which may no longer write.
+// // Fencing makes sure that a Postgres without a valid lease cannot accept writes, which prevents a split
+// brain. This file has the rules that permit a primary to run, and the rules that stop or kill it.
+//
+// The guard (`matriarch-guard`) is the parent process of Postgres. The agent *arms* the guard to let Postgres
+// run as the primary for one Raft term, called the *epoch*, until a deadline. Each renewal of the leader's
+// lease moves the deadline. At the deadline the guard kills or suspends Postgres, even if the agent hangs.
 
 extension Rule {
     static let guardGone = Rule(
@@ -141,10 +146,12 @@ extension Rule {
 }
 
 extension Node {
-    /// Whether the guard has been silent for a lease, which is longer than its restart takes.
+    /// Whether the guard has not answered for a whole lease duration, which is longer than a restart of the
+    /// guard takes.
     var isGuardGone: Bool { fence.report == nil && now - (fence.lostAt ?? startedAt) >= raft.timings.lease }
 
-    /// Whether another member leads, or led, a later term than the one that the local guard is armed for.
+    /// Whether the local guard still permits a primary for an old term, although another member is or was the
+    /// Raft leader in a later term. Any write to the local Postgres would then be lost.
     var isOverthrown: Bool {
         guard let epoch = armedEpoch else { return false }
         if fence.overthrownTerm >= epoch { return true }
@@ -153,7 +160,8 @@ extension Node {
         return primary.epoch > epoch && primary.member != me
     }
 
-    /// Whether the guard is armed for an unfinished promotion in a term that this member no longer leads.
+    /// Whether the guard is armed for a promotion that has not finished, and this member is no longer the
+    /// Raft leader of the term in which the promotion began.
     var isPromotionOrphaned: Bool {
         guard let epoch = armedEpoch else { return false }
         if isLeader, raft.term == epoch { return false }
@@ -161,26 +169,30 @@ extension Node {
         return !document.hasOpenPrimary
     }
 
-    /// Whether a dead Postgres is to be started again as primary under the armed epoch.
+    /// Whether this member may restart its dead Postgres as the primary in the term that the guard is armed
+    /// for. If it may not, the rule `disarmTheDead` disarms the guard.
     var isEntitledToEpoch: Bool {
         isLeader && armedEpoch == raft.term && holdsPrimacy && !switchover.isStopped && !isStopping
             && leaseAhead && !mustLetGo && !view.isDemoting
     }
 
-    /// Whether the local Postgres can't write: the guard is disarmed, and Postgres is proven dead or is a
-    /// standby that was not made primary in this term.
+    /// Whether the local Postgres is certain not to write. The guard must be disarmed, and Postgres must be
+    /// either confirmed dead, or a standby that was not chosen as the primary in the current term.
     ///
-    /// A Postgres that does not answer may be a primary that the guard is killing, so only its death counts.
+    /// A Postgres that merely does not answer is not fenced until it is dead, because it may be a primary
+    /// that the guard is still killing.
     var isFenced: Bool {
         armedEpoch == nil
             && (!isAlive || postgres.state == .standby && view.primary?.epoch != raft.term)
     }
 
-    /// Whether this agent process has led a term. Only then does it stop Postgres before the guard's
-    /// deadline. An agent that has just restarted resumes, or leaves the fencing to the guard.
+    /// Whether this agent process is the Raft leader, or has let clients connect to its primary at some time.
+    /// Only then does the agent shut Postgres down ahead of the guard's deadline. An agent that has just
+    /// restarted instead tries to be elected again, and leaves the fencing to the guard if that fails.
     var hasLedHere: Bool { leadership != nil || postgres.wasPrimary }
 
-    /// Moves the guard's deadline to the end of the renewed lease, less the kill margin.
+    /// Moves the guard's deadline forward after the lease was renewed, and tells the guard whether to suspend
+    /// or kill Postgres at that deadline. Sends nothing if neither has changed.
     mutating func renewGuard() {
         guard let guardReport = fence.report, guardReport.epoch == raft.term, isLeader, !switchover.isStopped,
             let deadline = guardDeadline, !guardReport.isSuspended,
@@ -189,45 +201,58 @@ extension Node {
         emit(fence.renew(epoch: raft.term, until: deadline, suspends: maySuspend))
     }
 
-    /// Tells the guard at once when it may no longer suspend: the next renewal may never come.
+    /// Tells the guard immediately when `maySuspend` changes. Waiting for the next lease renewal would be
+    /// unsafe: the renewal may never come, and the guard would then suspend a Postgres that must be killed.
     mutating func updateLeaseExpiry() {
         if maySuspend != fence.suspends { renewGuard() }
     }
 
-    /// When the guard must begin to kill for Postgres to be gone by the lease's end.
+    /// The time at which the guard must start killing Postgres, so that all processes are gone when the lease
+    /// expires. It is nil while this member holds no lease.
     var guardDeadline: Instant? { raft.leaseEnd.map { $0 - raft.heldTimings.killMargin } }
 
-    /// When a primary whose lease is not renewed must begin to stop by itself.
+    /// The time at which the agent must begin to shut down the primary if the lease is not renewed, so that
+    /// the shutdown can finish before the guard's deadline. It is nil if the guard is disarmed, if Postgres
+    /// is dead or suspended, or if the agent leaves the stop to the guard (`usesWholeLease`).
     var demotionDue: Instant? {
         guard !usesWholeLease, let guardReport = fence.report, let epoch = guardReport.epoch,
             guardReport.isPostgresAlive, !guardReport.isSuspended
         else {
             return nil
         }
-        // The guard gets a new deadline at once but confirms it later, so an extended lease counts already.
+        // // After a renewal, the new deadline is sent to the guard immediately, but the guard's report
+        // confirms it only later. The new deadline is therefore used even before it is confirmed.
         let told = epoch == raft.term ? guardDeadline : nil
         return max(guardReport.deadline, told ?? guardReport.deadline) - raft.heldTimings.timeToStop
     }
 
+    /// Whether the guard reports that any Postgres process exists. It is false while the guard does not
+    /// answer.
     var isAlive: Bool { fence.report?.isPostgresAlive ?? false }
 
+    /// Whether Postgres processes still exist, but all have SIGKILL pending and can never run their code
+    /// again.
     var isDoomed: Bool { isAlive && fence.report?.isDoomed == true }
 
+    /// The Raft term for which the guard permits a primary; nil if the guard is disarmed or does not answer.
     var armedEpoch: Term? { fence.report?.epoch }
 
-    /// Whether so little of the lease is left that a primary would have to begin stopping.
+    /// Whether this member has no lease, or so little of it is left that a primary would have to begin
+    /// shutting down now.
     var isLeaseRunningOut: Bool {
         guard let guardDeadline else { return true }
         return guardDeadline - raft.heldTimings.timeToStop <= now
     }
 
+    /// Whether this member holds a lease whose `guardDeadline` is still in the future.
     var leaseAhead: Bool {
         guard let guardDeadline else { return false }
         return guardDeadline > now
     }
 
     mutating func kill(because reason: String) {
-        // The kill is repeated until no process is left, which may take for ever. One event says so.
+        // // The kill request is repeated until no process is left, which may never happen. Only the first
+        // request is logged as an event.
         let isFirst = fence.killingSince == nil
         guard let effect = fence.kill(because: reason, at: now) else { return }
         emit(effect)
@@ -245,11 +270,12 @@ extension Node {
         if let effect = fence.disarm(at: now) { emit(effect) }
     }
 
-    /// Five times the measured time to kill a busy Postgres.
+    /// How long Postgres processes may survive a kill before they count as stuck. The value is five times the
+    /// measured time that it takes to kill a busy Postgres.
     static let deathTimeout = Duration.seconds(1)
 
-    /// Whether Postgres was killed and its processes remain. They are blocked in the kernel, where no signal
-    /// reaches them and from where they acknowledge nothing.
+    /// Whether Postgres processes still exist `deathTimeout` after they were killed. These processes are
+    /// blocked in the kernel, where they can neither handle a signal nor acknowledge a commit.
     var isUnkillable: Bool { unkillable != nil }
 
     var unkillable: String? {

@@ -1,15 +1,19 @@
 public import Consensus
 
-/// How regularly this member's lease was renewed while its guard was armed.
+/// Statistics on how regularly the voters renewed this member's lease while the member was permitted to run
+/// the primary.
 struct Renewals: Sendable {
+    /// How long a slow renewal is still reported by `matriarch doctor`.
     static let memory = Duration.seconds(7 * 86400)
     private static let gapLimit = 100
 
-    /// From the sending of one round that renewed the lease to the answers that renewed it next.
+    /// A histogram of the gaps between lease renewals, in seconds. A gap starts when the leader sends the
+    /// heartbeats that lead to one renewal, and ends when the answers for the next renewal arrive.
     private(set) var gaps = Histogram(bounds: [0.25, 0.5, 0.75, 1, 1.5, 2, 3, 4, 5, 7.5, 10, 15, 30, 60])
-    /// The newest gaps that took more than half of the lease.
+    /// The most recent gaps that were longer than half of the lease duration, up to `gapLimit` of them.
     private(set) var nearMisses: [(at: Instant, length: Duration)] = []
-    /// When the last overdue renewal came.
+    /// The time at which the most recent overdue renewal arrived. A renewal is overdue if it comes more than
+    /// three heartbeat intervals after the previous one.
     private(set) var steadySince = Instant.distantPast
     private var last: (sentAt: Instant, nextDue: Instant)?
 
@@ -29,12 +33,14 @@ struct Renewals: Sendable {
 extension Node {
     public var renewalGaps: Histogram { renewals.gaps }
 
-    /// The voters whose links are needed at once, because the lease runs out or has.
+    /// The voters to which the agent must reconnect urgently. The list contains all voters while a lease
+    /// renewal is overdue or Postgres is suspended after its lease expired, and is empty otherwise.
     public var urgentVoters: [MemberID] {
         renewals.isOverdue(at: now) || isSuspended ? document?.voters.all ?? [] : []
     }
 
-    /// For `matriarch doctor`; nil on a member that has not been primary since its agent started.
+    /// The result of the lease check of `matriarch doctor`. It is nil if this member is the only voter, or
+    /// has not been the primary since its agent started.
     public var leaseFinding: Finding? {
         guard renewals.gaps.count > 0, !isAlone, let lease = document?.lease else { return nil }
         if isOpen, fence.suspends, fence.report?.suspensionEnd == nil {

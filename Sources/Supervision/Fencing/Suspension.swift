@@ -1,7 +1,11 @@
 import Consensus
 
-// A primary whose lease ends is suspended, and goes on if no other member was promoted
-// (docs/internals/suspension.md). While it is suspended no later rule is asked.
+// // With `lease_expiry = suspend`, the guard (`matriarch-guard`, the parent process of Postgres) suspends a
+// primary with SIGSTOP when its lease expires, instead of killing it. The primary continues if its member
+// wins a new election and no other member was promoted meanwhile (docs/internals/suspension.md).
+//
+// While Postgres is suspended, one of the rules in this file always applies, so the rules that follow them in
+// the rule table are not evaluated.
 
 extension Rule {
     static let suspendedKill = Rule(
@@ -45,7 +49,8 @@ extension Rule {
 extension ClusterDocument {
     var maySuspendPrimary: Bool { suspendsPrimary && durability.waitsForStandby }
 
-    /// How long sessions outlive their route to the primary.
+    /// How long the proxies keep existing client sessions open after their route to the primary has expired.
+    /// If the primary may be suspended, this period covers the longest possible suspension.
     public var sessionGrace: Duration {
         maySuspendPrimary ? max(lease, Timings.suspension + Timings.headStart) : lease
     }
@@ -54,17 +59,25 @@ extension ClusterDocument {
 extension Node {
     var isSuspended: Bool { fence.report?.isSuspended == true }
 
-    /// When the guard kills. It is set from the deadline on, when the guard's report may still be on its way.
+    /// The time at which the guard will kill the suspended Postgres; nil if Postgres is not suspended.
+    /// Postgres counts as suspended as soon as the guard's deadline has passed, because the guard's report of
+    /// the suspension may arrive later.
     var suspendedUntil: Instant? {
         guard let end = fence.report?.suspensionEnd, let deadline = fence.report?.deadline, now >= deadline
         else { return nil }
         return end
     }
 
-    /// Frozen standbys would fence this primary too, so its guard alone ends its lease.
+    /// Whether the primary keeps running until the guard's deadline, instead of being shut down by the agent
+    /// shortly before. This requires that no watchdog device is in use (`leastLease` is nil), and that
+    /// commits wait for a standby. A failover first stops the standbys' replication, which then also keeps
+    /// this primary from acknowledging commits.
     var usesWholeLease: Bool { view.waitsForStandby && settings.leastLease == nil }
 
-    /// Whether the guard may suspend Postgres at the deadline. Any SIGCONT undoes that fence.
+    /// Whether the guard may suspend Postgres instead of killing it when the lease expires.
+    ///
+    /// Any SIGCONT would let a suspended primary run again. Suspension is therefore allowed only if commits
+    /// wait for a standby, so that a primary that was replaced still cannot acknowledge them.
     var maySuspend: Bool {
         guard view.maySuspendPrimary, usesWholeLease, holdsPrimacy, let run = leadership?.primary,
             let accepted = raft.hard.accepted?.document
@@ -73,6 +86,7 @@ extension Node {
             && (run.openedAt != nil || run.isResumed && run.diedAt == nil && wasOpened)
     }
 
+    /// The reason why a suspended Postgres must be killed rather than continued; nil if it may continue.
     fileprivate var reasonNotToWake: String? {
         guard let epoch = armedEpoch, isPrimaryOnRecord, hasOpenLineage, epoch >= view.lineage?.epoch ?? .max
         else { return "\(me) is no longer the cluster's primary" }
@@ -99,7 +113,10 @@ extension Node {
                 + "time")
     }
 
-    /// Says why the guard has killed a primary by itself.
+    /// Logs an event with the reason if the guard has killed the primary on its own after the lease expired.
+    ///
+    /// - Parameter armed: the guard's previous report, from before the guard withdrew the permission to run a
+    ///   primary.
     mutating func recordExpiry(of armed: GuardReport) {
         guard armed.epoch != nil, armed.isPostgresAlive, now >= armed.deadline, fence.killingSince == nil,
             jobs.foreground?.order.kind != .stop
@@ -121,7 +138,8 @@ extension Node {
             "Postgres on \(me) runs again after being suspended for \((now - deadline).milliseconds) ms")
     }
 
-    /// Whether the report only shows that Postgres was suspended.
+    /// Returns whether a probe result should be ignored because it only reflects that Postgres is suspended,
+    /// or was suspended until a moment ago.
     func isOfSuspension(_ report: PostgresReport) -> Bool {
         if report.state == .primary || armedEpoch == nil || !isAlive { return false }
         if suspendedUntil != nil { return true }

@@ -1,32 +1,39 @@
 import Consensus
 
-/// What this node knows of its own Postgres, and what it has last set there.
+/// The last observed state of the local Postgres, and the configuration that the agent last applied to it.
 struct LocalPostgres: Sendable {
-    /// Nil until the data directory has been inspected.
+    /// The latest result of probing Postgres; nil until the data directory has been inspected for the first
+    /// time.
     private(set) var report: PostgresReport?
-    /// The reported state, corrected by the guard, which knows sooner whether Postgres lives. It is stored,
-    /// because half of the rules ask for it.
+    /// The state from `report`, corrected with information from the guard (`matriarch-guard`, the parent
+    /// process of Postgres), which knows sooner whether Postgres is running. The value is stored rather than
+    /// computed, because about half of the agent's rules read it.
     private(set) var state = PostgresReport.State.stopped
-    /// The configuration that is known to be in force.
+    /// The configuration that is known to be active in Postgres; nil if the active configuration is unknown.
     private(set) var applied: ManagedConfiguration?
-    /// On the primary: where the WAL ended when `applied` was in force in every session and walsender.
+    /// On the primary, the end of the WAL at the moment when `applied` was active in every session and
+    /// walsender. Every commit acknowledged under an older configuration lies before this LSN. It is nil
+    /// until that moment.
     private(set) var securedAt: LSN?
-    /// On the primary: a position after all changes of roles that `applied` made.
+    /// On the primary, a WAL position that follows all changes to database roles that were made for
+    /// `applied`. It is nil while `applied` is nil.
     private(set) var configuredAt: Position?
-    /// The upstream that the standby was last told to follow.
+    /// The server that this standby was last configured to stream from. It is reset to nil when Postgres
+    /// starts or exits, and when replication is stopped for a failover.
     private(set) var followed: Upstream?
-    /// When this agent last started Postgres.
+    /// The time at which this agent's last attempt to start Postgres finished; nil if it has made no attempt.
     private(set) var startedAt: Instant?
-    /// The newest timeline of the history when this agent last started a standby.
+    /// The cluster's newest timeline at the time when this agent last started Postgres as a standby.
     private(set) var startedFor: Timeline?
-    /// This agent has seen Postgres take clients as the primary.
+    /// Whether Postgres has accepted clients as the primary at any time since this agent started.
     private(set) var wasPrimary = false
-    /// Whether Postgres is alive according to the guard; nil while the guard does not answer.
+    /// Whether any Postgres process exists according to the guard; nil while the guard does not answer.
     private var isAlive: Bool?
 
-    /// Reports come from the poller and from orders, so an older one may come later.
+    /// Stores a report about Postgres, unless a newer one is already stored. Reports come both from the
+    /// periodic probe and from finished operations, so they can arrive out of order.
     ///
-    /// - Returns: false when the report is older than the known one, which stays.
+    /// - Returns: false if the report was ignored because it is older than the stored report.
     mutating func reported(_ new: PostgresReport) -> Bool {
         if let known = report?.takenAt, known > new.takenAt { return false }
         report = new
@@ -40,7 +47,8 @@ struct LocalPostgres: Sendable {
     }
 
     mutating func died() {
-        // A report of the stopped directory that arrived first is more exact, and stays.
+        // // If the stored report already shows Postgres as stopped or absent, it is kept unchanged. That
+        // report comes from inspecting the data directory, and is more exact than the values set here.
         if var known = report, known.state != .absent, known.state != .stopped {
             known.state = .stopped
             known.gate = .closed
@@ -54,7 +62,7 @@ struct LocalPostgres: Sendable {
         forgetConfiguration()
     }
 
-    /// A start has ended, whether or not it succeeded.
+    /// Records that an attempt to start Postgres has finished, whether or not it succeeded.
     mutating func started(at now: Instant) {
         followed = nil
         forgetConfiguration()

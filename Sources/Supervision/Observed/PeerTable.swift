@@ -1,42 +1,51 @@
 import Consensus
 
+/// A beacon and the time at which it arrived. A beacon is the announcement about the primary that the Raft
+/// leader sends with its heartbeats.
 struct HeardBeacon: Sendable {
     let beacon: Beacon
     let at: Instant
 }
 
+/// Another member's status report, and the time at which this node or the leader received it.
 struct HeardReport: Sendable {
     var member: MemberID
     var report: MemberReport
     var at: Instant
-    /// The boot of the agent that sent it; nil for a report that the leader passed on.
+    /// The identifier of the agent run that sent the report; nil if the leader forwarded the report.
     var nonce: BootNonce?
 }
 
-/// What this node has heard from the others, and how it reaches them.
+/// The latest information that this node has received from the other members, and its connections to them.
 struct PeerTable: Sendable {
     private static let channelLimit = 256
 
-    /// The leader's newest beacon.
+    /// The leader's latest announcement about the primary; nil if none has been received.
     private(set) var beacon: HeardBeacon?
-    /// The newest beacon of a primary that takes clients.
+    /// The latest announcement which said that the primary accepts clients; nil if there has been none.
     private(set) var openBeacon: HeardBeacon?
-    /// When a primary that had been closed was first heard to be open.
+    /// The last time that the leader's announcements changed from "the primary does not accept clients" to
+    /// "the primary accepts clients"; nil if that has not happened.
     private(set) var reopenedAt: Instant?
-    /// Sorted by member.
+    /// The latest status report of each member, sorted by member.
     private(set) var reports: [HeardReport] = []
-    /// The newest position that a primary was known to have since this agent started.
+    /// The most recent WAL position of a primary that this agent has learned since it started; nil if it has
+    /// learned none.
     private(set) var lastPrimary: Position?
     private(set) var trail = PositionTrail()
-    /// When a leader other than this member was last heard. The leader's failure came after that.
+    /// The time at which this node last heard from another member as Raft leader, or itself stepped down as
+    /// leader. If the leader has failed, the failure happened after this time.
     private(set) var leaderHeardAt: Instant
-    /// Since when this member stands for election, after a leader was last heard.
+    /// The time at which this member began to stand for election. It is reset to nil when the member hears
+    /// from a leader or is elected.
     private(set) var campaignSince: Instant?
-    /// The peers to which the agent was told to keep links, sorted.
+    /// The sorted addresses of the peers to which the agent was told to keep connections.
     private(set) var links: [PeerAddress] = []
-    /// Links that peers have opened to this node.
+    /// The connections that peers have opened to this node, at most one for each member.
     private var channels: [(member: MemberID, channel: Channel)] = []
-    /// The system identifier whose positions count; nil in a cluster that has had one only.
+    /// The Postgres system identifier of the cluster's current data. WAL positions that are reported for
+    /// another identifier are discarded. It is nil unless a major upgrade, which changes the identifier, is
+    /// on record.
     private var system: UInt64?
 
     init(now: Instant) { leaderHeardAt = now }
@@ -54,7 +63,7 @@ struct PeerTable: Sendable {
         if channels.count > Self.channelLimit { channels.removeFirst() }
     }
 
-    /// - Returns: whether the peers differ from those before.
+    /// Stores the addresses to keep connections to, and returns whether they differ from the previous ones.
     mutating func link(to peers: [PeerAddress]) -> Bool {
         let sorted = peers.sorted()
         guard sorted != links else { return false }
@@ -62,7 +71,8 @@ struct PeerTable: Sendable {
         return true
     }
 
-    /// - Returns: false when a later beacon of that term is known, which stays.
+    /// Stores an announcement from the leader. Returns false, and keeps the stored announcement, if the
+    /// stored one is a later announcement of the same term.
     mutating func heard(_ new: Beacon, at now: Instant) -> Bool {
         leaderHeardAt = now
         campaignSince = nil
@@ -88,7 +98,8 @@ struct PeerTable: Sendable {
         }
     }
 
-    /// Takes a report that the leader passed on, unless a newer one is known.
+    /// Stores a member's status report that the leader has forwarded, unless a newer report of that member is
+    /// already stored.
     mutating func heard(_ line: RosterLine, at now: Instant) {
         let at = now - .milliseconds(max(0, line.ageMilliseconds))
         if let known = report(of: line.member), known.at >= at { return }
@@ -117,7 +128,8 @@ struct PeerTable: Sendable {
     mutating func elected() { campaignSince = nil }
     mutating func steppedDown(at now: Instant) { leaderHeardAt = now }
 
-    /// Where the member's report is or belongs. A binary search, as each roster asks for every member.
+    /// Returns the index in `reports` at which the member's report is, or should be inserted. The search is
+    /// binary because it runs for every member each time the leader forwards the members' reports.
     private func index(of member: MemberID) -> Int {
         var (low, high) = (0, reports.count)
         while low < high {

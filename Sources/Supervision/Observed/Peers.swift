@@ -1,13 +1,16 @@
 import Consensus
 
-// What the rules ask about the other members and the leader's beacon.
+// // This file has the queries that the rules use about the other members, the Raft leader, and the leader's
+// beacon. A beacon is the announcement about the primary that the leader sends with its heartbeats.
 
 extension Node {
-    /// What the committed document says of this very instance.
+    /// This member's entry in the committed cluster document. It is nil if the member is not listed, or is
+    /// listed with the identifier of another state directory.
     var myRecord: Member? { view.mine }
 
-    /// The current leader's beacon, unless it is older than a lease. The leader of a standby cluster has the
-    /// source's.
+    /// The latest beacon from the leader of the current term, or nil if none has arrived within one lease
+    /// duration. On the leader of a standby cluster, the beacon instead describes the external primary that
+    /// the cluster replicates from.
     var freshBeacon: Beacon? {
         if followsSourceAsLeader { return sourceBeacon }
         guard let beacon = peers.beacon, beacon.beacon.term == raft.term, now - beacon.at < raft.timings.lease
@@ -17,18 +20,22 @@ extension Node {
         return beacon.beacon
     }
 
-    /// The leader, unless it has been silent for a lease. Raft forgets a leader only for an election, which a
-    /// member without a vote never begins.
+    /// The Raft leader, or nil if no leader has been heard for one lease duration. `raft.leader` alone can be
+    /// outdated: Raft forgets a leader only when an election begins, and a non-voter never begins an
+    /// election.
     var heardLeader: MemberID? { isLeader || now - raft.lastHeard < raft.timings.lease ? raft.leader : nil }
 
-    /// Like `Raft.isForsaken`, but also right for an excluded member, whose Raft is not told the time.
+    /// Whether no leader has been heard for so long that no majority seems to be left to elect one. Unlike
+    /// `Raft.isForsaken`, this value is also correct on a member that is excluded from elections, whose Raft
+    /// state receives no events and so has an outdated clock.
     var isForsaken: Bool { !isLeader && now - raft.lastHeard >= raft.timeoutForLeader }
 
     func report(of member: MemberID) -> HeardReport? {
         peers.report(of: member)
     }
 
-    /// Whether the member's newest report is younger than a lease, or than two seconds if that is longer.
+    /// Returns whether the member's latest status report is more recent than one lease duration or two
+    /// seconds, whichever is longer. This node itself always counts as reachable.
     func isReachable(_ member: MemberID) -> Bool {
         if member == me { return true }
         guard let heard = report(of: member) else { return false }
@@ -39,7 +46,7 @@ extension Node {
 
     func isMember(_ sender: Sender) -> Bool { document?.instance(of: sender.member) == sender.instance }
 
-    /// Whether a beacon younger than a lease names the primary on record and its timeline.
+    /// Whether `freshBeacon` names the same primary and timeline as the committed cluster document.
     var hasPrimaryBeacon: Bool {
         guard let heard = freshBeacon?.primary, let primary = view.primary else { return false }
         return heard.member == primary.member && heard.timeline == primary.timeline

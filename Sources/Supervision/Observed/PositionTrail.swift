@@ -1,24 +1,27 @@
 import Consensus
 
-/// The primary's recent WAL positions, for estimating a standby's replication lag in seconds where the
-/// primary does not measure it.
+/// A history of the primary's recent LSNs with their times. It is used to estimate a standby's replication
+/// lag in seconds when the primary does not measure that lag.
 struct PositionTrail: Sendable {
     private static let step = Duration.seconds(1)
     private static let longest = 600
 
     private var marks: [(at: Instant, lsn: LSN)] = []
 
-    /// Keeps at most one mark a second, and none while nothing is written.
+    /// Records the primary's current LSN. At most one sample is kept per second, and none if the LSN has not
+    /// changed.
     mutating func note(_ lsn: LSN, at now: Instant) {
-        // A new primary may begin below the last primary's position.
+        // // After a failover, the new primary's LSN may be lower than the old primary's. The old samples are
+        // then discarded.
         if let last = marks.last, lsn < last.lsn { marks = [] }
         if let last = marks.last, lsn == last.lsn || now - last.at < Self.step { return }
         marks.append((now, lsn))
         if marks.count > Self.longest { marks.removeFirst(Self.longest / 2) }
     }
 
-    /// The age in seconds of the oldest WAL that `replayed` lacks. Nil when that WAL is older than this
-    /// trail.
+    /// Returns the replication lag in seconds of a standby that has replayed up to `replayed`, which is the
+    /// age of the oldest sample beyond that LSN. Returns 0 if no sample is beyond it, and nil if the standby
+    /// is behind even the oldest sample.
     func lag(of replayed: LSN, at now: Instant) -> Double? {
         guard let missing = marks.firstIndex(where: { $0.lsn > replayed }) else { return 0 }
         return missing == 0 ? nil : Double((now - marks[missing].at).milliseconds) / 1000

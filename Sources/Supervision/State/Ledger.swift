@@ -1,4 +1,6 @@
-/// An effect that is released only after the state behind it is on disk (protocol: What is on disk).
+/// An effect, such as sending a message, that is held back until a given write of the agent's state file is
+/// on disk. This keeps a member from announcing a vote or an entry that a crash could make it forget
+/// (docs/internals/protocol.md, "What is on disk").
 struct Sealed: Sendable {
     private let effect: NodeEffect
     let token: NodeToken
@@ -8,36 +10,45 @@ struct Sealed: Sendable {
         self.token = token
     }
 
-    /// The effect, if the receipt shows that its state is on disk.
+    /// Returns the effect if `receipt` shows that the awaited write is on disk, and nil otherwise.
     func opened(by receipt: Receipt) -> NodeEffect? { receipt.upTo >= token ? effect : nil }
 }
 
-/// Proof that all writes up to a token are durable. Only a `Ledger` makes one.
+/// Proof that all writes of the state file up to and including the token `upTo` are on disk. Only `Ledger`
+/// can create a receipt.
 struct Receipt: Sendable {
     let upTo: NodeToken
 
     fileprivate init(upTo: NodeToken) { self.upTo = upTo }
 }
 
-/// The pending writes of the state file, and the effects that wait for them.
+/// Tracks the pending writes of the agent's state file, and the effects that wait for those writes. Each
+/// write is identified by a token, which counts from 1 in each run of the agent.
 struct Ledger: Sendable {
-    /// The sequence of the state that was found at the start, and of the newest that was ordered written.
+    /// The sequence number of the state file when the agent started. The sequence number increases with every
+    /// write, and continues across restarts.
     private(set) var began: UInt64 = 0
+    /// The sequence number of the most recently requested write.
     private(set) var sequence: UInt64 = 0
+    /// The token of the most recently requested write.
     private(set) var issued: NodeToken = 0
+    /// The token of the newest write that is on disk.
     private(set) var persisted: NodeToken = 0
     private var raftTokens: [(node: NodeToken, raft: UInt64)] = []
     private var held: [Sealed] = []
-    /// The limit of each of the two queues while the disk stalls. A dropped message is sent again
-    /// (protocol: Messages), and the newest Raft token covers the earlier ones.
+    /// The maximum length of `held` and of `raftTokens`, which grow while the disk is stalled. Dropping
+    /// entries is safe: a dropped message is sent again later (docs/internals/protocol.md, "Messages"), and
+    /// confirming the newest Raft token also confirms all earlier ones.
     static let waitingLimit = 256
     private(set) var dataToken: NodeToken = 0
 
     var isClean: Bool { persisted >= issued }
-    /// Whether the newest data record is on disk: nothing destructive may start before.
+    /// Whether the latest `DataRecord`, which describes the state of the data directory, is on disk. No
+    /// destructive operation may start earlier, or after a crash the agent could take half-changed data for
+    /// valid.
     var isDataDurable: Bool { persisted >= dataToken }
 
-    /// The sequence of the newest state that is on disk.
+    /// The sequence number of the newest state that is on disk.
     var reached: UInt64 { began + persisted }
 
     init(began: UInt64 = 0) {
@@ -61,8 +72,8 @@ struct Ledger: Sendable {
         held.append(Sealed(effect, until: issued))
     }
 
-    /// Records a finished write. Returns the effects that it releases, and the newest Raft token that it
-    /// covers.
+    /// Records that the write with this token is on disk. Returns the held effects that may now be carried
+    /// out, and the newest Raft token that the write confirms (nil if it confirms none).
     mutating func settle(_ token: NodeToken) -> (free: [NodeEffect], raft: UInt64?) {
         persisted = max(persisted, token)
         let receipt = Receipt(upTo: persisted)

@@ -1,5 +1,8 @@
 import Consensus
 
+// This file writes the agent's state file, and delays the actions and messages that depend on a write until
+// that write is on disk.
+
 extension Rule {
     static let recordOnItsWay = Rule(
         name: "record-on-its-way",
@@ -9,13 +12,15 @@ extension Rule {
 }
 
 extension Node {
-    /// The current state that must survive a crash.
+    /// The current contents for the state file: everything that must survive a crash.
     var durable: DurableState {
         var state = DurableState(instance: instance, member: me)
         state.hard = raft.hard
         state.data = store.data
         state.grant = bootstrap.grant
-        // A rolled-back member must be detected again at its next start, however much it writes until then.
+        // // A member that was restored to an older state, such as a snapshot, keeps storing the sequence
+        // number that it started with. Otherwise its writes would raise the number, and after a restart its
+        // peers would no longer detect the restore.
         state.sequence = rollback.isRolledBack ? store.ledger.began : store.ledger.sequence
         state.witnesses = rollback.seen
         (state.origin, state.binding) = (store.origin, storedBinding)
@@ -34,7 +39,8 @@ extension Node {
         if let covered { drive(.persisted(covered)) }
     }
 
-    /// Sends at once when all writes so far are on disk, and otherwise as soon as they are.
+    /// Sends a message as soon as all writes of the state file requested so far are on disk, which may be
+    /// immediately.
     mutating func sendWhenDurable(_ effect: NodeEffect) {
         if store.ledger.isClean { emit(effect) } else { store.hold(effect) }
     }

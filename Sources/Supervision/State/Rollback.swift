@@ -1,17 +1,20 @@
 public import Consensus
 
-/// How far one boot of an agent has got with its state file. Every message carries it.
+/// The sequence numbers of an agent's state file during one run of the agent. The sequence number increases
+/// with every write of the file, and every message carries these values.
 ///
-/// A member whose state was rolled back cannot detect that itself. Its peers can, because they remember how
-/// far it had got (protocol: Rolled back).
+/// A member is *rolled back* if it was restored to an older state, such as a snapshot, and so may have
+/// forgotten its votes. The member cannot detect this itself. Its peers can, because they remember the
+/// highest sequence number that the member had reached (docs/internals/protocol.md, "Rolled back").
 public struct StateSequence: Hashable, Codable, Sendable {
-    /// The sequence of the state that was found at this boot.
+    /// The sequence number that the state file had when the agent started.
     public var began: UInt64
-    /// The sequence of the newest state that is on disk.
+    /// The sequence number of the newest state that is on disk.
     public var reached: UInt64
 }
 
-/// The highest sequence seen of a member's state file, and the boot that reached it.
+/// The highest sequence number that a member's state file is known to have reached. `nonce` identifies the
+/// run of that member's agent that reached the number.
 public struct SeenSequence: Hashable, Codable, Sendable {
     public var member: MemberID
     public var instance: Instance
@@ -19,14 +22,16 @@ public struct SeenSequence: Hashable, Codable, Sendable {
     public var reached: UInt64
 }
 
-/// What peers send to a boot of an agent whose state is older than one that they have seen.
+/// A message that tells an agent that it was rolled back: it started with an older state file than the one
+/// that the sender knows it had before.
 public struct RollbackVerdict: Hashable, Codable, Sendable {
-    /// The boot that is meant. An earlier or later boot ignores the verdict.
+    /// The identifier of the agent run that this message is meant for. Any other run of that agent ignores
+    /// the message.
     public var nonce: BootNonce
     public var reached: UInt64
-    /// Whether there is a leader that can admit the member again.
+    /// Whether the cluster has a Raft leader that can admit the rolled-back member again.
     public var isLed: Bool
-    /// The term of the member that gives the verdict; nil from an agent before release 0.6.
+    /// The sender's Raft term; nil if the sender runs a release before 0.6.
     public var term: Term?
 }
 
@@ -56,20 +61,25 @@ extension Rule {
         })
 }
 
-/// Detects that a member came back with an older state (protocol: Rolled back).
+/// Detects that this member or a peer was restored to an older state (docs/internals/protocol.md, "Rolled
+/// back").
 extension Node {
     fileprivate static let rollbackRemedy =
         "start the other members, so that they elect a leader. The leader then admits the "
         + "restored member automatically. If too few voters are left for an election, run "
         + "`matriarch quorum force`"
 
-    /// How far the member's state file was seen to get; nil when it was never heard.
+    /// Returns the highest known sequence number of the member's state file, or nil if none is known.
     public func witnessed(of member: MemberID) -> UInt64? {
         guard let instance = document?.instance(of: member) else { return nil }
         return rollback.furthest(of: member, instance)?.reached
     }
 
-    /// Whether a message may reach the rules. It may not when its sender or this member was rolled back.
+    /// Returns whether a received message may be processed further. Messages are dropped if the sender or
+    /// this member was rolled back. This method also records the sender's sequence number, and notifies a
+    /// sender that was rolled back.
+    ///
+    /// - Parameter isAtHome: whether the sender is at the address that the cluster document lists for it.
     mutating func passesRollbackCheck(
         _ envelope: Envelope, from sender: Sender, isAtHome: Bool, on channel: Channel?
     ) -> Bool {
@@ -85,32 +95,38 @@ extension Node {
         if isAccused {
             tellRolledBack(sender, on: channel)
         } else if let life = envelope.life, isAtHome {
-            // The sequence of a copy at another address would make its original look rolled back.
+            // // The sequence number is recorded only for a sender at its listed address. A copy of the
+            // machine at another address could reach a higher number, which would make the original look
+            // rolled back.
             witness(
                 SeenSequence(
                     member: sender.member, instance: sender.instance, nonce: sender.nonce,
                     reached: life.reached))
         }
         guard isAccused || rollback.isRolledBack else { return true }
-        // Without a leader the members must know of each other, so that a forced quorum includes them all.
+        // // The message is dropped, but without a leader its status report is still stored. The members must
+        // know which others are reachable, so that `matriarch quorum force` includes them all.
         if let report = envelope.report, heardLeader == nil, isMember(sender) { hear(report, from: sender) }
         return false
     }
 
-    /// Whether the message brings a generation that began after this member was found to be rolled back, and
-    /// that Raft will adopt.
+    /// Returns whether the message ends this member's exclusion as rolled back. It does if Raft will adopt
+    /// the message's generation (the range of terms that one `matriarch quorum force` starts), and that
+    /// generation began after the rollback was detected. Forgotten votes do not matter in a new generation.
     private func isExcused(by message: Message<ClusterDocument>) -> Bool {
         guard let verdict = rollback.verdict else { return false }
         return raft.adoptsGeneration(of: message, isForsaken: isForsaken)
             && Generation(of: verdict.term ?? raft.term) < Generation(of: message.term)
     }
 
-    /// Whether the member says that it waits because it was rolled back.
+    /// Returns whether the given member is waiting to be admitted again because it was rolled back. For
+    /// another member, the answer comes from its latest status report.
     func isWaitingAsRolledBack(_ member: MemberID) -> Bool {
         member == me ? rollback.isRolledBack : report(of: member)?.report.rule == Rule.rolledBack.name
     }
 
-    /// For `explain`; nil unless a reachable voter was rolled back and there is no leader.
+    /// The reason and remedy that `matriarch explain` shows when there is no leader and a reachable voter was
+    /// rolled back. It is nil in all other cases.
     var rollbackBlockage: Explanation.Blockage? {
         let restored = (document?.voters.all ?? []).filter { isReachable($0) && isWaitingAsRolledBack($0) }
         guard heardLeader == nil, !restored.isEmpty else { return nil }
@@ -122,10 +138,11 @@ extension Node {
             remedy: Node.rollbackRemedy)
     }
 
-    /// Whether this boot of the sender runs with an older state than the sender once had.
+    /// Returns whether the sender's agent started with an older state file than another run of that agent had
+    /// written.
     ///
-    /// Late messages from a boot that has ended look the same. Dropping them is harmless, and the next boot
-    /// ignores the verdict.
+    /// A delayed message from an earlier run of the agent also matches this condition. That is harmless: the
+    /// message is dropped, and the current run ignores a `RollbackVerdict` that names another run.
     private func isRolledBack(_ sender: Sender, _ life: StateSequence) -> Bool {
         guard isMember(sender), sender.member != me,
             let known = rollback.furthest(of: sender.member, sender.instance)
@@ -133,7 +150,8 @@ extension Node {
         return known.nonce != sender.nonce && life.began < known.reached
     }
 
-    /// Records a sequence that this or another member saw. The highest one counts.
+    /// Records a peer's sequence number, whether this member saw it or the leader passed it on. Only the
+    /// highest number of each peer is kept.
     mutating func witness(_ seen: SeenSequence) {
         guard seen.member != me, document?.instance(of: seen.member) == seen.instance else { return }
         rollback.observe(seen)
@@ -148,7 +166,8 @@ extension Node {
         send(.rolledBack(verdict), to: destination)
     }
 
-    /// A peer has seen a newer state of this member than the one that it started with.
+    /// Handles a peer's notice that this member was rolled back. If the notice is valid, this member steps
+    /// down, stops taking part in elections, and raises an alarm.
     private mutating func takeVerdict(_ verdict: RollbackVerdict, from sender: Sender) {
         guard isMember(sender), verdict.nonce == nonce, verdict.reached > store.ledger.began,
             Generation(of: verdict.term ?? raft.term) >= raft.generation
@@ -166,7 +185,8 @@ extension Node {
         persist()
     }
 
-    /// Asks the other members again whether there is a leader that can admit this one.
+    /// Sends this member's status to all other members while it is rolled back and knows of no leader. Peers
+    /// answer with a new `RollbackVerdict`, which says whether a leader can now admit this member again.
     mutating func seekVerdict() {
         guard rollback.verdict?.isLed == false, let document else { return }
         var envelope = Envelope(cluster: clusterID, body: .news)

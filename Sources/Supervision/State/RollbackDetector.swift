@@ -1,12 +1,14 @@
 import Consensus
 
-/// How far each peer's state file was seen to get, and whether this node's own was rolled back
-/// (protocol: Rolled back).
+/// The data for detecting that a member was rolled back, which means restored to an older state such as a
+/// snapshot. It holds the highest known sequence number (write count) of each peer's state file, and whether
+/// this node itself was rolled back (docs/internals/protocol.md, "Rolled back").
 struct RollbackDetector: Sendable {
-    /// Sorted by member. It is saved along with whatever else is written to the state file.
+    /// The highest known sequence number of each peer, sorted by member. A change to this list causes no
+    /// write of the state file; the list is saved with the next write that happens for another reason.
     private(set) var seen: [SeenSequence]
-    /// Set once a peer has found that this node runs with an older state than it once had. It stays set
-    /// until a quorum is forced.
+    /// A peer's notice that this node was rolled back; nil if there has been none. The notice stays in force
+    /// until `matriarch quorum force` is run.
     private(set) var verdict: RollbackVerdict?
 
     init(seen: [SeenSequence]) { self.seen = seen }
@@ -17,7 +19,7 @@ struct RollbackDetector: Sendable {
         seen.first { $0.member == member && $0.instance == instance }
     }
 
-    /// Keeps the furthest sequence of each member.
+    /// Records a peer's sequence number, unless a higher number is already known for that peer.
     mutating func observe(_ sequence: SeenSequence) {
         if let known = furthest(of: sequence.member, sequence.instance) {
             let isOtherBoot = known.nonce != sequence.nonce && sequence.reached == known.reached
@@ -28,10 +30,13 @@ struct RollbackDetector: Sendable {
         seen.sort { $0.member < $1.member }
     }
 
-    /// No vote or promise of an earlier generation counts, so it does not matter who has forgotten one.
+    /// Forgets all sequence numbers and the rollback notice after `matriarch quorum force` has started a new
+    /// generation of Raft terms. Votes and promises from earlier generations no longer count, so a member
+    /// that has forgotten them is no danger.
     mutating func generationChanged() { (seen, verdict) = ([], nil) }
 
-    /// A later verdict updates only whether the cluster has a leader.
+    /// Stores a peer's notice that this node was rolled back. If a notice is already stored, only its `isLed`
+    /// (whether the cluster has a leader) is updated.
     mutating func accept(_ new: RollbackVerdict) {
         if verdict == nil { verdict = new }
         verdict?.isLed = new.isLed

@@ -1,12 +1,15 @@
 import Consensus
 
-/// The member's record of its data, and which writes of the state file have reached the disk.
+/// Holds the member's record of the state of its data directory, and tracks which writes of the agent's state
+/// file have reached the disk.
 struct StateStore: Sendable {
     private(set) var data: DataRecord
     private(set) var ledger: Ledger
-    /// The cluster that this node belonged to before it started over.
+    /// The cluster that this node belonged to before it discarded its state and started as a new instance;
+    /// nil if the node has never done so.
     let origin: Belonging?
-    /// Why the state file cannot be written, and since when; nil while it can.
+    /// The error that prevents writing the state file, and the time of the first failure; nil while writes
+    /// succeed.
     private(set) var writeFailure: (error: String, since: Instant)?
 
     init(_ durable: DurableState) {
@@ -17,24 +20,27 @@ struct StateStore: Sendable {
 
     var isUnwritable: Bool { writeFailure != nil }
 
-    /// - Returns: the token of the write that must follow; nil when the record is the same.
+    /// Replaces the record of the data directory's state. Returns the token for the write of the state file
+    /// that the caller must now request, or nil if the record is unchanged.
     mutating func replace(_ record: DataRecord) -> NodeToken? {
         guard record != data else { return nil }
         data = record
         return ledger.issue(raft: nil, data: true)
     }
 
-    /// Begins a write for something other than the data record.
+    /// Returns the token for a new write of the state file that does not change `data`.
     mutating func issue(raft token: UInt64?) -> NodeToken { ledger.issue(raft: token, data: false) }
 
-    /// Keeps the effect until all writes so far are on disk.
+    /// Holds the effect back until all writes of the state file requested so far are on disk.
     mutating func hold(_ effect: NodeEffect) { ledger.hold(effect) }
 
     mutating func persisted(_ token: NodeToken) -> (free: [NodeEffect], raft: UInt64?) {
         ledger.settle(token)
     }
 
-    /// - Parameter error: nil when the disk has taken the write after all.
+    /// Records that a write of the state file failed, or clears the failure.
+    ///
+    /// - Parameter error: the reason for the failure, or nil if the write has now succeeded.
     mutating func writeFailed(_ error: String?, at now: Instant) {
         writeFailure = error.map { ($0, writeFailure?.since ?? now) }
     }
