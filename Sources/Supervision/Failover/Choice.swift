@@ -1,15 +1,24 @@
 import Consensus
 
-/// Chooses the member to promote from the answers to the freeze (protocol: Choosing the freshest).
+/// Chooses the member to promote in a failover (protocol: Choosing the freshest).
+///
+/// The Raft leader first *freezes* the members: each member stops receiving WAL and reports where its WAL
+/// ends. The *freshest* member is the one with the most WAL. Only the Raft leader can be promoted, so a
+/// leader that chooses another member hands the leadership to that member.
 extension Node {
+    /// What the Raft leader should do next in a failover: wait for the given reason, have a member promoted,
+    /// or fetch WAL.
     enum Choice: Hashable {
         case wait(String)
         case promote(MemberID)
-        /// This member may lead, but another has more WAL: fetch the missing WAL first.
+        /// This member can be promoted, but must first fetch the WAL that it lacks from another member, up to
+        /// the given position.
         case pull(from: MemberID, Position)
     }
 
-    /// The members whose frozen position counts: their data is valid and part of the current history.
+    /// Returns the members that have stopped replication and reported the end of their WAL, each with that
+    /// position. A member is left out if its data is not valid, or if its WAL is not part of the cluster's
+    /// current timeline history.
     func frozenPositions(_ document: ClusterDocument, _ promotion: Promotion) -> [(MemberID, Position)] {
         promotion.answers.compactMap { line -> (MemberID, Position)? in
             guard case .frozen(let position) = line.answer.verdict, line.answer.dataState == .valid else {
@@ -19,17 +28,20 @@ extension Node {
         }
     }
 
-    /// Chooses by the rules. Where they hold the promotion back, an operator's pending override applies
-    /// (protocol: Overrides).
+    /// Returns the next step of the failover. The normal safety rules decide first. If they block the
+    /// promotion, and an operator has consented to a loss of data with a forced failover or a forced quorum,
+    /// the choice is made again with that override (protocol: Overrides).
     func chooseFreshest() -> Choice {
         let choice = choose(with: nil)
         guard holdsBack(choice), let override = document?.pendingOverride else { return choice }
-        // Consent to another loss does not cover WAL that is still being fetched.
+        // A fetch of WAL continues despite the override, unless the operator has consented to losing this WAL
+        // too. Consent to a different loss does not cover WAL that is still being fetched.
         if case .pull = choice, leadership?.promotion.isPullGivenUp != true { return choice }
         return choose(with: override)
     }
 
-    /// Whether the choice may stay as it is for good: it waits, or repeats a pull that has not succeeded.
+    /// Whether `choice` could block the failover indefinitely. That is the case if the choice is to wait, or
+    /// to fetch WAL after a fetch has already had to be repeated.
     func holdsBack(_ choice: Choice) -> Bool {
         switch choice {
         case .wait: true
@@ -38,11 +50,18 @@ extension Node {
         }
     }
 
+    /// Returns the next step of the failover, from the WAL positions that the members have reported.
+    ///
+    /// With synchronous replication, enough synchronous standbys must have answered to prove that no
+    /// acknowledged commit is missing. With asynchronous replication, the chosen member must be within
+    /// `maximum_lag_on_failover` of the last known WAL position.
+    ///
+    /// - Parameter override: an operator's consent to lose data, which skips both checks; nil for none.
     func choose(with override: Override?) -> Choice {
         guard let document, let promotion = leadership?.promotion else {
             return .wait("the cluster has not been bootstrapped yet")
         }
-        // The voters may have changed since the majority froze.
+        // The majority is checked again, because the voters may have changed since it first answered.
         guard let since = promotion.majorityFrozenAt, document.voters.isMajority(promotion.isFinal) else {
             return .wait(
                 "before a promotion, a majority of the voters must stop replication and report their "
@@ -65,7 +84,8 @@ extension Node {
             return .wait(reason)
         }
         let lag = isBound || override != nil ? nil : lagsTooMuch(eligible, best.position, document, promotion)
-        // The successor fetches WAL that brings it within the allowed lag, however many pulls that takes.
+        // If the chosen member lags too much but the freshest member does not, the chosen member fetches the
+        // freshest member's WAL, however many attempts that takes.
         let canCatchUp =
             lag != nil && lagsTooMuch(best, best.position, document, promotion) == nil
             && !document.isUnopenedTip(best.position, of: best.member)
@@ -73,7 +93,7 @@ extension Node {
             canCatchUp
             ? best : fullest(positions, beyond: eligible.position, document, promotion, isBound: isBound)
         if let fuller, document.isUnopenedTip(fuller.position, of: fuller.member) {
-            // Only the member that began to open a timeline may continue from it.
+            // Only the member whose unfinished promotion created a timeline may continue from that timeline.
             if isBound {
                 return .wait(
                     "only \(fuller.member) may become the primary, because an unfinished promotion of "
@@ -98,7 +118,8 @@ extension Node {
         return .promote(eligible.member)
     }
 
-    /// The member with the most WAL; the preferred one among equals.
+    /// Returns the member of `frozen` that has the most WAL, or nil if the list is empty. `isPreferred`
+    /// decides between members at the same position.
     private func freshest(
         _ frozen: [(MemberID, Position)], _ document: ClusterDocument
     ) -> (member: MemberID, position: Position)? {
@@ -114,9 +135,12 @@ extension Node {
         return best
     }
 
-    /// The freshest member that may lead. If that member is not ready or has much WAL to replay, it yields to
-    /// one of higher merit that lacks no more WAL than can be fetched quickly. A member that would corrupt
-    /// indexes yields however much WAL the other must fetch.
+    /// Returns the member to promote among the eligible members in `able`, or nil if the list is empty.
+    ///
+    /// That is normally the member with the most WAL. If that member is not ready or has much WAL to replay,
+    /// a member with a higher `Merit` is chosen instead, provided that it has to fetch no more than
+    /// `maximum_lag_on_failover`. If the member with the most WAL might misread the data and so corrupt
+    /// indexes, that limit does not apply.
     private func successor(
         among able: [(MemberID, Position)], _ document: ClusterDocument, _ promotion: Promotion
     ) -> (member: MemberID, position: Position)? {
@@ -129,8 +153,10 @@ extension Node {
             let lack = position.lsn.behind(first.position.lsn)
             return position == first.position || (canFetch && lack <= mostLack)
         }
-        // The target of a switchover was chosen with its readiness known. Only the target itself insists on
-        // fetching what it lacks, since one of release 0.4 would pass the term back.
+        // The target of a switchover is preferred even if it is not ready, because its readiness was known
+        // when it was chosen. A target that lacks WAL is preferred only if it is this leader itself. If
+        // another leader chose it, a target that runs Matriarch 0.4 would hand the leadership back instead of
+        // fetching the WAL.
         if let target = near.first(where: { $0.0 == document.switchover?.target }),
             target.0 == first.member || target.0 == me,
             !hasMuchToReplay(target.0) || replayTime(of: target.0) <= raft.timings.lease
@@ -143,12 +169,14 @@ extension Node {
         return freshest(better.filter { merit(of: $0.0) == highest }, document) ?? first
     }
 
-    /// Whether the member was recently given the term and did not take over. A mere preference for that
-    /// member is not worth a second try.
+    /// Whether this node handed the Raft leadership to `member` within the last ten lease durations. Callers
+    /// take that to mean that `member` failed to take over, and do not try it again merely because it is
+    /// preferred.
     func wasAskedInVain(_ member: MemberID) -> Bool {
         failover.wasTransferred(to: member, within: raft.timings.lease * 10, at: now)
     }
 
+    /// Returns the message for operators when none of the members that have answered can be promoted.
     private func nobodyMayLead(_ frozen: [MemberID], _ promotion: Promotion) -> String {
         let barred = frozen.compactMap { member in
             promotion.answer(of: member)?.unpromotable.map { "\(member): \($0)" }
@@ -160,8 +188,9 @@ extension Node {
             + "`matriarch failover --force` shows how to promote it"
     }
 
-    /// Decides between two members at the same position: the higher priority wins, else this member, which
-    /// leads already.
+    /// Whether `member` should be promoted rather than `other`, when both have the same WAL position. The
+    /// higher priority wins. If the priorities are equal or the cluster is paused, the local member wins,
+    /// because it is already the Raft leader.
     private func isPreferred(_ member: MemberID, to other: MemberID) -> Bool {
         guard let document, !isPaused else { return member == me }
         func priority(_ member: MemberID) -> Int {
@@ -172,8 +201,9 @@ extension Node {
         return mine == theirs ? member == me : mine > theirs
     }
 
-    /// The freshest other member, to take over from a leader that still can't say where its own WAL ends
-    /// after the freeze timeout, though a majority has frozen.
+    /// The member that should take over the failover because this Raft leader can't determine where its own
+    /// WAL ends. It is the eligible member with the most WAL. The value is nil unless a majority of the
+    /// voters has stopped replication and the freeze timeout has passed.
     var standIn: MemberID? {
         guard needsFreeze, !isPaused, raft.canPropose, isFenced, let document,
             let promotion = leadership?.promotion,
@@ -184,6 +214,9 @@ extension Node {
         return document.freshest(of: able)?.member
     }
 
+    /// Whether `member` may be promoted, however much WAL it has. It must be a voter in the primary region,
+    /// must not be excluded by its tags or by the override, and must have reported no obstacle to its
+    /// promotion.
     private func isEligible(
         _ member: MemberID, _ document: ClusterDocument, _ promotion: Promotion, _ override: Override? = nil
     ) -> Bool {
@@ -193,12 +226,14 @@ extension Node {
         if let target = override?.target, target != member { return false }
         if record.neverLeads, document.voters.all != [member] {
             guard override?.target == member else { return false }
-            // The member does not know yet that the override lifts its tags, so its objection is ignored.
+            // The override is not committed yet, so the member still reports its tags as an obstacle to its
+            // promotion. That report is ignored.
             if !document.isNamed(member) { return true }
         }
         return promotion.answer(of: member)?.unpromotable == nil
     }
 
+    /// Returns a list, for a message, of the voters that have not given a final answer to the freeze request.
     private func missing(_ document: ClusterDocument, _ promotion: Promotion) -> String {
         document.voters.all.filter { !promotion.isFinal($0) }.map { member in
             switch promotion.answer(of: member)?.verdict {
@@ -209,7 +244,10 @@ extension Node {
         }.joined(separator: ", ")
     }
 
-    /// Why to wait for a member that has not answered and may have more WAL; nil when waiting is over.
+    /// Returns why the promotion must wait for a data member that has not reported its WAL position and may
+    /// have more WAL than `best`. Returns nil when there is no reason to wait any longer.
+    ///
+    /// - Parameter since: the time at which a majority of the voters had stopped replication.
     private func mustWait(
         for best: Position, _ document: ClusterDocument, _ promotion: Promotion, _ since: Instant,
         _ override: Override?
@@ -232,7 +270,9 @@ extension Node {
                 + "It may have the most WAL, so no standby is promoted until it answers or "
                 + "cold_start_wait (\(settings.coldStartWait.wholeSeconds) s) has passed"
         }
-        // This machine may be an old snapshot, and the others hear it only after its original's silence.
+        // This machine has a new address, so it may have been booted from an old snapshot. The other members
+        // may have more WAL, but they accept this member at the new address only after it has been silent at
+        // its old address for `silenceBeforeMove`.
         if formerAddress != nil, peers.openBeacon == nil, !postgres.wasPrimary, override == nil,
             now - promotion.startedAt < silenceBeforeMove * 2 + settings.coldStartWait
         {
@@ -246,7 +286,9 @@ extension Node {
         return nil
     }
 
-    /// The rule of mode `off`: a standby too far behind the last primary's known position is not promoted.
+    /// Returns why the member in `choice` is too far behind to be promoted with asynchronous replication, or
+    /// nil if its lag is acceptable. The lag is measured against the furthest known WAL position, and may not
+    /// exceed `maximum_lag_on_failover`.
     private func lagsTooMuch(
         _ choice: (member: MemberID, position: Position), _ best: Position, _ document: ClusterDocument,
         _ promotion: Promotion
@@ -261,21 +303,23 @@ extension Node {
             + Node.wayOut
     }
 
-    /// What an operator can do when a promotion could lose acknowledged writes.
+    /// The hint that ends a message when a promotion is blocked because it could lose acknowledged writes.
     static let wayOut = "`matriarch failover --force` promotes anyway, and first shows what would be lost"
 
-    /// The furthest position that the history is known to have reached, on any member.
+    /// Returns the furthest WAL position that the cluster's history is known to have reached, on any member.
+    /// The result is never before `best`, the furthest position that is available now.
     func furthestKnown(_ best: Position, _ document: ClusterDocument, _ promotion: Promotion) -> Position {
         var known = best
-        // This also applies when the last primary itself has answered. Without valid data it reports no
-        // position, and with a directory restored to an older state it has less WAL than it once reported.
+        // The positions that members remember of the last primary count even if that primary has answered
+        // itself. It reports no position if its data is not valid, and it reports too little WAL if its data
+        // directory was restored to an older state.
         for line in promotion.answers {
             guard let position = line.answer.lastPrimary, document.standing(of: position) == .current
             else { continue }
             if document.isFresher(position, than: known) { known = position }
         }
-        // The member that opened the current lineage had at least the WAL up to the switch LSN, whether or
-        // not it reported that.
+        // The member that was promoted to the current timeline had at least the WAL up to the timeline's
+        // switch LSN, whether or not it ever reported that position.
         if let lineage = document.currentLineage, let start = lineage.switchLSN {
             let opened = Position(timeline: lineage.timeline, lsn: start)
             if document.isFresher(opened, than: known) { known = opened }

@@ -1,30 +1,42 @@
 import Consensus
 
-/// What any member remembers of failovers. It outlives a term, which the leader's `Promotion` does not.
+/// The state that every member keeps in memory about failovers. This state is kept across Raft terms, unlike
+/// `Promotion`, which only the leader has and which lasts for one term.
 struct Failover: Sendable {
-    /// The freeze that a leader has asked for, and the verdict that it was last sent.
+    /// A freeze request that this member has to answer. With a freeze request, the Raft leader asks a member
+    /// to stop receiving WAL and to report where its WAL ends.
     struct OwedFreeze: Sendable {
         let leader: MemberID
         let term: Term
+        /// The verdict that was last sent to the leader; nil when an answer is due whatever the verdict is.
         fileprivate(set) var lastSent: FreezeAnswer.Verdict?
     }
 
+    /// The maximum number of entries in `transfers`.
     private static let transferLimit = 16
-    /// For this long after a failed promotion, a member leaves the primary role to the others.
+    /// How long a member declares itself unfit to be primary after its promotion has failed, so that another
+    /// member is tried.
     private static let standBackTime = Duration.seconds(60)
 
+    /// The latest freeze request; nil if there was none, or once a primary of that term or a later one is
+    /// committed.
     private(set) var owedFreeze: OwedFreeze?
+    /// The time until which this member must not become primary, because its last promotion failed.
     private(set) var unfitUntil = Instant.zero
-    /// The committed pause, and when this agent learned of it on its own clock.
+    /// The committed `matriarch pause`, and the time at which this agent learned of it, on the agent's own
+    /// clock. Nil while the cluster is not paused.
     private(set) var pause: (pause: Pause, at: Instant)?
-    /// The members to which this one has released its term, the newest last.
+    /// The members to which this member has handed the Raft leadership, each with the time, the newest last.
     private var transfers: [(member: MemberID, at: Instant)] = []
-    /// When this member last released a term as a primary that its successor can open without.
+    /// The term and the time of the last handover in which this member was the primary and its successor did
+    /// not need it as a standby in order to accept writes. Nil if there was no such handover.
     private(set) var dispensable: (term: Term, at: Instant)?
+    /// When this member last sent the cluster document to the members that `matriarch quorum force` excluded.
     private var toldLeftBehindAt: Instant?
 
     init(pause: Pause?, now: Instant) { self.pause = pause.map { ($0, now) } }
 
+    /// Whether this member has handed the Raft leadership to `member` within the last `time`.
     func wasTransferred(to member: MemberID, within time: Duration, at now: Instant) -> Bool {
         transfers.contains { $0.member == member && now - $0.at < time }
     }
@@ -34,9 +46,11 @@ struct Failover: Sendable {
     }
 
     mutating func freezeAnswered(_ verdict: FreezeAnswer.Verdict) { owedFreeze?.lastSent = verdict }
-    /// Makes the answer due again, because it may have been lost or never sent.
+    /// Causes the answer to the freeze request to be sent again, because the last answer may have been lost
+    /// or never sent.
     mutating func repeatFreezeAnswer() { owedFreeze?.lastSent = nil }
 
+    /// Forgets the freeze request once a primary is committed for the request's term or a later term.
     mutating func primaryOpened(in epoch: Term) {
         if let owed = owedFreeze, epoch >= owed.term { owedFreeze = nil }
     }
@@ -50,21 +64,25 @@ struct Failover: Sendable {
 
     mutating func promotionFailed(at now: Instant) { unfitUntil = now + Self.standBackTime }
 
-    /// - Returns: whether the pause differs from the known one.
+    /// Stores the pause of a newly committed cluster document.
+    ///
+    /// - Returns: whether `new` differs from the pause that was stored before.
     mutating func committed(pause new: Pause?, at now: Instant) -> Bool {
         guard new != pause?.pause else { return false }
         pause = new.map { ($0, now) }
         return true
     }
 
-    /// Returns whether the members that a forced quorum left behind are due to be told again.
+    /// Returns whether it is time to send the cluster document again to the members that `matriarch quorum
+    /// force` excluded, and if so records the time. The result is true at most once a second.
     mutating func takeTurnToTellLeftBehind(at now: Instant) -> Bool {
         if let toldLeftBehindAt, now - toldLeftBehindAt < .seconds(1) { return false }
         toldLeftBehindAt = now
         return true
     }
 
-    /// For predicting a failover on a copy of the node.
+    /// Forgets all handovers of the leadership. This is used on a copy of the node, to predict the result of
+    /// a failover.
     mutating func forgetTransfers() { transfers = [] }
 
     func checkInvariants(term: Term) {

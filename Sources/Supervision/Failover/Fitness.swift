@@ -1,11 +1,12 @@
 import Consensus
 
-// Whether this member may lead or be promoted, and how soon it stands for election.
-
-/// How well and how soon a member would serve as primary. It counts for more than WAL that can be fetched.
+/// A rank for how well and how soon a member would serve as primary. A failover prefers a member of higher
+/// merit to a member with more WAL, if the missing WAL can be fetched.
 struct Merit: Comparable {
+    /// The result of the member's readiness checks. It is compared first.
     let grade: Readiness.Grade
-    /// See `Node.replayRank`.
+    /// A measure of how long the member needs to replay its WAL: 0 if it could accept writes soon, and higher
+    /// for longer times. See `Node.replayRank`.
     let replayRank: Int
 
     static let best = Merit(grade: .ready, replayRank: 0)
@@ -16,20 +17,24 @@ struct Merit: Comparable {
 }
 
 extension DataState {
-    /// Why a member with such data may not lead.
+    /// The reason why a member whose data is in this state may not be the Raft leader.
     var unfitness: Reason { Reason(.temporary, "it \(condition)") }
 }
 
+/// Decides whether this member may be the Raft leader or be promoted, and how soon it stands for election.
+/// Only the Raft leader's Postgres can be the primary, so a member that is unfit to be primary does not
+/// campaign.
 extension Node {
     func merit(of member: MemberID) -> Merit {
         let limit: Readiness.Grade = areCollationsUnchecked(on: member) ? .unchecked : .ready
         return Merit(grade: min(grade(of: member), limit), replayRank: replayRank(of: member))
     }
 
-    /// Why this member may not lead now; nil when it may.
+    /// The reason why this member may not be the Raft leader now; nil when it may.
     ///
-    /// The primary region is read from the accepted document, as the voters are. When a region move is on
-    /// many disks and no member knows whether it is committed, some member must still be able to lead.
+    /// Like the voters, the primary region is read from the newest accepted cluster document, which may not
+    /// be committed. Otherwise no member might be able to lead when a change of the primary region is stored
+    /// on many disks, but no member knows whether the change is committed.
     var unfit: Reason? {
         if let mine = electoralDocument?.member(me), let region = raft.hard.accepted?.document.primaryRegion,
             mine.region != region
@@ -39,14 +44,16 @@ extension Node {
         return unfitAnywhere
     }
 
-    /// Like `unfit`, but ignores the region.
+    /// The reason why this member may not be the Raft leader, whichever region it is in; nil when there is
+    /// none.
     private var unfitAnywhere: Reason? {
         guard let document = electoralDocument else { return Reason(.temporary, "no cluster yet") }
         guard let record = document.member(me), record.instance == instance else {
             return Reason(.temporary, "not a member")
         }
         if record.kind == .witness { return "it is a \(record.kindName)" }
-        // Neither a tag nor a changed address bars the only voter, as no other member could be elected.
+        // The only voter may lead despite its tags or a changed address, because no other member could be
+        // elected.
         let isOnlyVoter = raft.hard.accepted?.document.voters.all == [me]
         if record.neverLeads, !isOnlyVoter, !document.isNamed(me) { return "tagged nofailover or priority=0" }
         if record.peerAddress != settings.member.peerAddress, !isOnlyVoter, !relocation.isAgreed(by: me) {
@@ -75,7 +82,8 @@ extension Node {
         }
         if isStopping { return "it is being stopped" }
         if let healthUnfit { return "\(healthUnfit)" }
-        // A member that leads already needs its state file only for changes.
+        // A state file that can't be written does not disqualify the current leader, which needs the file
+        // only to change the cluster document.
         if let unwrittenReason, !isLeader { return "\(unwrittenReason)" }
         if let failedPromotion { return "\(failedPromotion)" }
         if document.systemIdentifier == nil { return nil }
@@ -83,29 +91,36 @@ extension Node {
         if store.data.state != .valid { return store.data.state.unfitness }
         if store.data.isStray == true { return "it was promoted or started by hand" }
         if let foreign = foreignSystem { return "\(foreign)" }
-        // The reserve may lead, so that a rollback finds a leader when no member of the new version can.
+        // During a major upgrade, the reserve is the standby that keeps the old version's data. It may lead,
+        // so that a rollback finds a leader when no member with the new version can lead.
         if holdsOtherSystem { return isReserve ? nil : upgradeRefusal.map { "\($0)" } }
-        // The leader of a standby cluster is rewound to the source.
+        // Diverged WAL does not disqualify the leader of a standby cluster, because that leader is rewound to
+        // match the cluster's source.
         if holdsLostBranch, !document.followsSource {
             return "its WAL has diverged: an earlier `matriarch quorum force` abandoned its timeline"
         }
         return nil
     }
 
-    /// The leader of a standby cluster can clone the source, but one that has the data goes first.
+    /// Whether this member may lead a standby cluster although it has no usable data. Such a leader can clone
+    /// the cluster's source, but is allowed only if no reachable voter with valid data could lead instead.
     private var mayCloneAsLeader: Bool {
         electoralDocument?.followsSource == true && (store.data.state != .valid || holdsOtherSystem)
             && foreignSystem == nil && nextHead == nil
     }
 
-    /// The document that says which members may stand for election. A new generation's document counts before
-    /// it is committed, because only a leader elected under it can commit it.
+    /// The cluster document that determines which members may stand for election. Normally that is the
+    /// committed document. After `matriarch quorum force`, the forced document counts before it is committed,
+    /// because only a leader elected under that document can commit it.
     private var electoralDocument: ClusterDocument? {
         raft.isGenerationCommitted ? document : raft.hard.accepted?.document
     }
 
-    /// Why this member should not be handed the primary role now, region aside. The boot wait counts here,
-    /// but does not bar a member from resuming its own role.
+    /// The reason why the primary role should not be handed to this member now, ignoring its region; nil when
+    /// there is none.
+    ///
+    /// Unlike `unfit`, this includes the boot wait, in which a rebooted member waits for any earlier lease to
+    /// expire. The boot wait does not prevent a member from resuming its own role as primary.
     var unfitToTakeOver: Reason? {
         if let unfitAnywhere { return unfitAnywhere }
         if let upgradeRefusal { return "\(upgradeRefusal)" }
@@ -117,8 +132,9 @@ extension Node {
             .bootWait, "it has just started, and must wait until any earlier lease has expired")
     }
 
-    /// How many voters are known to be readier, or else fresher. Voters at the same position are ordered by
-    /// priority and name.
+    /// This member's place in the order in which voters campaign, where 0 campaigns first. It is the number
+    /// of other voters that are known to have a better readiness grade, or the same grade and more WAL.
+    /// Voters with the same WAL position are ordered by priority and then by name.
     var electionRank: Int {
         guard let document, document.systemIdentifier != nil else {
             return document?.voters.all.firstIndex(of: me) ?? 0
@@ -139,7 +155,7 @@ extension Node {
         }
     }
 
-    /// Why this member could not be promoted as it stands.
+    /// The reason why this member could not be promoted in its current state; nil when it could.
     var unpromotable: String? {
         if let member = document?.member(me) {
             if member.kind == .witness { return "it is a \(member.kindName)" }
@@ -152,18 +168,21 @@ extension Node {
         return postgresRefusal ?? postgres.report?.unusable ?? healthUnfit ?? startFailure
     }
 
-    /// Why this member stands back after a failed promotion; nil when it does not.
+    /// The reason to report while this member is excluded from promotion because its last promotion failed
+    /// recently; nil at other times.
     var failedPromotion: String? {
         guard failover.unfitUntil > now else { return nil }
         return "its promotion failed a moment ago"
             + (jobs.failure(of: .promote).map(\.reason).map { ": \($0)" } ?? "")
     }
 
-    /// Whether `postgresRefusal` is an operator's pause or delay.
+    /// Whether the cause of `postgresRefusal` is that an operator has paused or delayed WAL replay on
+    /// purpose.
     var isKeptBehind: Bool { postgres.report?.isKeptBehind == true && sourceRefusal == nil }
 
-    /// Why a Postgres that runs well must not be promoted: its settings, replay that is paused or delayed on
-    /// purpose, its version, the watchdog, or `standby_source`.
+    /// The reason why the local Postgres must not be promoted even though it is healthy; nil when there is
+    /// none. The cause can be its settings, deliberately paused or delayed replay, its version, the watchdog,
+    /// or `standby_source`.
     var postgresRefusal: String? {
         if let why = sourceRefusal ?? postgres.report?.unpromotable { return why }
         if let least = settings.leastLease, let lease = document?.lease, lease < least {

@@ -1,10 +1,11 @@
 public import Consensus
 
-/// Which operator accepted a possible loss of writes, and when. For display only.
+/// Identifies the operator who accepted a possible loss of writes, and the time of that decision. These
+/// values are only displayed.
 public struct Consent: Hashable, Codable, Sendable {
-    /// The account and the node, such as `root on pg2`.
+    /// The operator's account and the node on which the command was run, such as `root on pg2`.
     public var by: String
-    /// Seconds since 1970 by the clock of the agent that was asked.
+    /// The time of the decision, in seconds since 1970, by the clock of the agent that received the command.
     public var at: Int64
 
     public init(by: String, at: Int64) {
@@ -13,26 +14,29 @@ public struct Consent: Hashable, Codable, Sendable {
     }
 }
 
-/// An operator's decision to go on though acknowledged writes may be lost (protocol: Overrides). The document
-/// keeps each for ever.
+/// An operator's decision to continue although acknowledged writes may be lost (protocol: Overrides). The
+/// cluster document keeps every override permanently.
 public struct Override: Hashable, Codable, Sendable {
+    /// The command that created the override.
     public enum Kind: String, Hashable, Codable, Sendable {
-        /// A member is promoted that the rules would not promote.
+        /// `matriarch failover --force`: a member is promoted that the safety rules would not promote.
         case failover = "failover"
-        /// A majority of the voters is given up.
+        /// `matriarch quorum force`: the cluster continues without a majority of its voters.
         case quorum = "quorum"
     }
 
     public var kind: Kind
-    /// The member to promote; nil for the freshest.
+    /// The member to promote; nil to promote the member with the most WAL.
     public var target: MemberID?
+    /// The operator's account and node, such as `root on pg2`.
     public var by: String
-    /// Seconds since 1970.
+    /// The time of the operator's decision, in seconds since 1970.
     public var at: Int64
+    /// The Raft term in which the operator decided.
     public var term: Term
-    /// What was known to be missing when the operator decided.
+    /// The lines that told the operator which WAL and which members were known to be missing.
     public var loss: [String]
-    /// True until there is a primary again.
+    /// Whether the override can still be used. It becomes false when the cluster has a primary again.
     public var isPending = true
 
     enum CodingKeys: String, CodingKey {
@@ -54,8 +58,14 @@ public struct Override: Hashable, Codable, Sendable {
     }
 }
 
-/// `matriarch failover --force`: skips the checks of synchronous standbys and of lag, and nothing else.
+/// Implements `matriarch failover --force`. The command skips the checks for synchronous standbys and for
+/// replication lag. Fencing, and the need for a majority of the voters to stop replication, still apply.
 extension Node {
+    /// Handles `matriarch failover --force` on the Raft leader, and proposes the override for the cluster
+    /// document.
+    ///
+    /// - Parameter wanted: the member that the operator named; nil to let the leader choose.
+    /// - Parameter consent: nil for a dry run, which only reports what would be lost.
     mutating func judgeForcedFailover(
         to wanted: MemberID?, _ consent: Consent?, _ document: ClusterDocument
     ) -> CommandAnswer {
@@ -87,9 +97,11 @@ extension Node {
         return CommandAnswer(verdict: .accepted, lines: lines, target: target)
     }
 
+    /// Returns the answer to the operator if a failover can't or need not be forced now; nil if it can be
+    /// forced.
     private func refusalToForce(_ document: ClusterDocument) -> CommandAnswer? {
         if holdsPrimacy, let hang {
-            // A hung primary can't switch over cleanly, and must be killed first.
+            // A hung primary can't do a clean switchover, so it must be killed before it can be replaced.
             let isAllowed = document.durability.isQuorum || settings.hangFailover || isPaused
             let way =
                 "Set hang_failover to `on` on \(me) and run `systemctl reload matriarchd`; then another "
@@ -123,7 +135,8 @@ extension Node {
         return nil
     }
 
-    /// The refusal when even the override finds no member to promote. It suggests a member to name, if any.
+    /// Returns the error message for the case that no member can be promoted even with the override. If a
+    /// member is excluded only by its tags, the message suggests naming that member with `--to`.
     private func barredText(_ wanted: MemberID?, _ reason: String) -> String {
         guard let document, let promotion = leadership?.promotion else { return reason }
         let here = frozenPositions(document, promotion).map(\.0)
@@ -136,7 +149,8 @@ extension Node {
             + "`--to \(first)`"
     }
 
-    /// What the frozen members are known to lack, in bytes and seconds.
+    /// Returns lines that describe what a forced failover is known to lose: the bytes of WAL that the
+    /// responding members lack, and how many seconds ago each missing member was last heard.
     private func knownLoss(_ document: ClusterDocument) -> [String] {
         guard let promotion = leadership?.promotion else { return [] }
         let here = frozenPositions(document, promotion)
@@ -145,14 +159,20 @@ extension Node {
         let away = document.members.map(\.id).filter { member in
             document.member(member)?.kind == .data && !here.contains { $0.0 == member }
         }
-        // WAL that this leader has asked for in vain is lost like that of a member which is away.
+        // WAL that this leader has tried and failed to fetch counts as lost, like the WAL of an unreachable
+        // member.
         let held = document.freshest(of: here.filter { !promotion.pulled.contains($0.0) }) ?? best
         let unfetched = here.filter { document.isFresher($0.1, than: held.position) }
         return lossText(held: held, known: known, away: away, document)
             + unfetched.map { "\($0.0) has WAL up to \($0.1), which \(me) could not fetch" }
     }
 
-    /// The lines that show the operator the loss beforehand. The override keeps them.
+    /// Returns the lines that describe the data loss to the operator before the operator consents. The same
+    /// lines are stored in the `Override`.
+    ///
+    /// - Parameter held: the available member with the most WAL, and the end of that WAL.
+    /// - Parameter known: the furthest WAL position that the cluster is known to have reached.
+    /// - Parameter away: the members that are unreachable or have no usable WAL.
     func lossText(
         held: (member: MemberID, position: Position), known: Position, away: [MemberID],
         _ document: ClusterDocument
@@ -184,7 +204,8 @@ extension Node {
         return "last heard \((now - heard.at).milliseconds / 1000) s ago\(end)"
     }
 
-    /// The age of the leader's newest beacon, if that names a primary.
+    /// The age of the newest beacon, which is the status that a Raft leader sends with each heartbeat. Nil if
+    /// no beacon was received, or if the newest beacon names no primary.
     private var lastPrimaryBeaconAge: Duration? {
         guard let beacon = peers.beacon, beacon.beacon.primary != nil else { return nil }
         return now - beacon.at
@@ -192,10 +213,12 @@ extension Node {
 }
 
 extension ClusterDocument {
-    /// The override that a failover may use where the rules would wait.
+    /// The override that a failover may use when the safety rules would make it wait; nil if there is no
+    /// unused override.
     public var pendingOverride: Override? { overrides.last.flatMap { $0.isPending ? $0 : nil } }
 
-    /// Marks all overrides as used once there is a primary again, so that the rules decide the next failover.
+    /// Returns this document with all overrides marked as used. This is done when the cluster has a primary
+    /// again, so that the normal safety rules decide the next failover.
     func fulfillingOverride() -> ClusterDocument {
         guard pendingOverride != nil else { return self }
         var next = self
@@ -203,8 +226,9 @@ extension ClusterDocument {
         return next
     }
 
-    /// Whether the last override lets the member lead whatever its tags say. That ends when the member has
-    /// been primary and is no longer.
+    /// Whether the latest override names `member`, which allows the member to lead despite its tags. The
+    /// permission lasts while the override is pending, and after that for as long as the member is the
+    /// primary.
     public func isNamed(_ member: MemberID) -> Bool {
         guard let override = overrides.last, override.target == member else { return false }
         return override.isPending || primary?.member == member

@@ -1,5 +1,7 @@
 import Consensus
 
+/// The rules that apply after `matriarch quorum force`, the command that lets the reachable members continue
+/// without a majority of the voters.
 extension Rule {
     static let leftInVain = Rule(
         name: "left-in-vain",
@@ -21,24 +23,38 @@ extension Rule {
         })
 }
 
-/// `matriarch quorum force`: going on without a majority that is gone for good (protocol: A new generation).
+/// Implements `matriarch quorum force`, which continues the cluster after a majority of the voters is
+/// permanently lost (protocol: A new generation).
+///
+/// The command starts a new *generation*: a cluster document with a new set of voters, whose votes are never
+/// counted together with those of the old voters. The unreachable members are removed, and are said to be
+/// *left behind*.
 extension Node {
-    /// The roles that the reachable survivors would get.
+    /// The roles that the reachable members would have after a forced quorum.
     private struct Remainder {
+        /// The primary region after the forced quorum.
         var region: String
-        /// The voters of the new generation.
+        /// The voters after the forced quorum; empty if no member of the region could become the primary.
         var voters: [MemberID] = []
-        /// The synchronous set of the new generation.
+        /// The members of the synchronous set after the forced quorum, including the future primary.
         var syncMembers: [MemberID] = []
-        /// Set when the only members that can lead are barred by their tags.
+        /// The member to promote despite its tags. It is nil unless tags exclude every member that could
+        /// otherwise be promoted.
         var target: MemberID?
     }
 
-    /// The member that gets the command decides on it, as there is no leader to ask.
+    /// Handles `matriarch quorum force`. The member that receives the command decides by itself, because
+    /// there is no Raft leader to ask.
+    ///
+    /// - Parameter wanted: the region in which to continue; nil for the current primary region.
+    /// - Parameter told: the unreachable members that the operator was shown, or nil. The operator must try
+    ///   again if that list has changed.
+    /// - Parameter consent: nil for a dry run, which only reports what would happen.
     mutating func judgeNewGeneration(
         in wanted: String?, without told: [MemberID]?, _ consent: Consent?
     ) -> CommandAnswer {
-        // A proxy may have missed a longer lease, under which the others still write.
+        // A proxy member is refused because it may have missed a change to a longer lease. The new leader
+        // would then wait too briefly, and promote while the old primary still accepts writes.
         guard isMember(identity), !settings.member.isProxy,
             let known = raft.hard.accepted?.document,
             known.systemIdentifier != nil
@@ -77,12 +93,15 @@ extension Node {
         return answer
     }
 
+    /// The reason to refuse a forced quorum because the cluster still has a Raft leader; nil if no leader is
+    /// known.
     private var refusalBesideLeader: String? {
-        // A leader that has missed several heartbeats may be gone.
         if rollback.verdict?.isLed == true {
             return "there is no need to force a quorum: the cluster has a leader, which will make \(me) "
                 + "a working member again automatically"
         }
+        // A leader that has been silent for half a lease has missed several heartbeats and may be gone, so it
+        // is no reason to refuse.
         guard let leader = heardLeader, isLeader || now - raft.lastHeard < raft.timings.lease / 2 else {
             return nil
         }
@@ -92,7 +111,8 @@ extension Node {
             + "promotes one anyway"
     }
 
-    /// Tells the operator to try again while an ordinary election may still succeed and lose nothing.
+    /// Returns an answer that asks the operator to try again, as long as a normal election may still succeed
+    /// without losing data. Returns nil once forcing a quorum is justified.
     private func prematureForce(_ document: ClusterDocument) -> CommandAnswer? {
         if !isForsaken {
             let left = raft.timeoutForLeader - (now - raft.lastHeard)
@@ -117,12 +137,15 @@ extension Node {
         return .tryAgain(reason)
     }
 
-    /// The records that members report of themselves, which no leader was there to put into the document.
+    /// Returns the member records with which this member and the other leaderless members describe
+    /// themselves. They can be newer than the records in `document`, because there was no leader to update
+    /// the document.
     private func newcomers(_ document: ClusterDocument) -> [Member] {
         ([ownRecord] + claimants).filter { document.instance(of: $0.id) == $0.instance }
     }
 
-    /// Whether the member is at another address than the document says, and so does not stand for election.
+    /// Whether `member` runs at a different address than `document` records for it. Such a member does not
+    /// stand for election.
     private func hasMoved(_ member: MemberID, _ document: ClusterDocument) -> Bool {
         newcomers(document).contains { $0.id == member && isElsewhere($0) }
     }
@@ -136,8 +159,9 @@ extension Node {
         member == me ? store.data.state == .valid : report(of: member)?.report.dataState == .valid
     }
 
-    /// Whether the member's WAL allows a promotion: it must not be on a timeline that was abandoned, or that
-    /// another member began to open.
+    /// Whether the WAL of `member` allows its promotion. The WAL must not be on a timeline that was
+    /// abandoned, or that another member's unfinished promotion created. The result is true if the member's
+    /// WAL position is unknown.
     private func isPartOfHistory(_ member: MemberID, _ document: ClusterDocument) -> Bool {
         position(of: member).map { document.counts($0, of: member) } ?? true
     }
@@ -151,8 +175,9 @@ extension Node {
         member == me ? unfitToTakeOver == nil : report(of: member)?.report.unfit == nil
     }
 
-    /// Picks the largest odd set of voters in the region. Members that may lead come first, and among them
-    /// those that are fit now.
+    /// Assigns the roles after a forced quorum to the reachable members (`heard`) of `region`. The voters are
+    /// the largest possible set of odd size. Members that may lead are taken first, starting with those that
+    /// are fit to take over now, then members that are excluded by their tags, and then witnesses.
     private func remainder(
         of document: ClusterDocument, _ heard: [MemberID], in region: String
     ) -> Remainder {
@@ -169,7 +194,7 @@ extension Node {
         if able.isEmpty {
             rest.target = freshest(of: barred.map(\.id), document)?.member
             rest.syncMembers = rest.target.map { [$0] } ?? []
-            // The member that is to lead must be a voter.
+            // Only a voter can be elected, so the member that is to be promoted must be a voter.
             if let target = rest.target, !rest.voters.contains(target) { rest.voters = [target] }
         }
         return rest
@@ -184,6 +209,7 @@ extension Node {
         return document.freshest(of: held)
     }
 
+    /// Returns the error message for the case that no reachable member of `region` has valid data.
     private func nobodyLeft(_ document: ClusterDocument, _ heard: [MemberID], _ region: String) -> String {
         let others = heard.filter(holdsValidData).compactMap(document.member).map(\.region)
             .filter { $0 != region }
@@ -192,6 +218,8 @@ extension Node {
         return text + ": to continue in region \(other), add `--region \(other)`"
     }
 
+    /// Returns the lines that tell the operator what is lost if the `heard` members continue without the
+    /// `gone` members.
     private func lossOfGeneration(
         _ document: ClusterDocument, _ heard: [MemberID], _ gone: [MemberID]
     ) -> [String] {
@@ -207,6 +235,7 @@ extension Node {
         return lossText(held: held, known: known, away: gone, document)
     }
 
+    /// Returns the lines that tell the operator the result and the risks of the forced quorum.
     private func outlook(_ document: ClusterDocument, _ rest: Remainder, _ gone: [MemberID]) -> [String] {
         let voters: String = "\(names(rest.voters)), in region \(rest.region)"
         var lines: [String] = [
@@ -241,7 +270,8 @@ extension Node {
 
     private func names(_ members: [MemberID]) -> String { members.map(\.name).joined(separator: ", ") }
 
-    /// What an operator can do when this member hears neither a leader nor a majority; nil otherwise.
+    /// A message that tells the operator why this member hears neither a Raft leader nor a majority of the
+    /// voters, and what to do. Nil when the member is not in that situation.
     var forsakenReason: String? {
         if let known = duplicateBlockage ?? rollbackBlockage ?? relocationBlockage {
             return "\(known.reason): \(known.remedy ?? "")"
@@ -256,8 +286,9 @@ extension Node {
             + "would be lost"
     }
 
-    /// The leader sends the document to the members that were left behind. They may have forced a quorum of
-    /// their own, and then never ask.
+    /// On the Raft leader, sends the committed cluster document to the members that a forced quorum excluded.
+    /// Those members may have forced a quorum of their own, in which case they would never ask for the
+    /// document.
     mutating func tellLeftBehind() {
         guard isLeader, raft.isGenerationCommitted, let entry = raft.hard.committed,
             failover.takeTurnToTellLeftBehind(at: now)
@@ -269,11 +300,13 @@ extension Node {
         }
     }
 
-    /// Records the lineages that a change of generation dropped. The members that were left behind may have
-    /// promoted a standby meanwhile, on a timeline that the history lacks or uses for another promotion.
+    /// Stores the promotions (`Lineage` records) that the `former` document had and that the document of a
+    /// new generation lacks. Members that a forced quorum excluded may have promoted a standby in the
+    /// meantime. The cluster's history then lacks that timeline, or uses its ID for another promotion.
     mutating func noteLostBranches(of former: Entry<ClusterDocument>) {
         guard let document, Generation(of: former.version.term) != raft.generation else { return }
-        // A member that was left behind may have followed other primaries under the same timeline numbers.
+        // A member that was excluded may have followed a different primary under the same timeline ID, so its
+        // timeline IDs don't prove that its WAL is part of the cluster's history.
         let hasTwin = former.document.lineages.contains { own in
             guard let begin = own.switchLSN, let other = document.lineage(own.timeline) else { return false }
             return other.epoch == own.epoch && other.switchLSN.map { $0 != begin } == true
@@ -286,15 +319,18 @@ extension Node {
         write(record)
     }
 
+    /// Whether `position` is on a timeline that a forced quorum dropped from the cluster's history.
     func isOnLostBranch(_ position: Position) -> Bool {
         store.data.lostBranches?.contains { $0.timeline == position.timeline } ?? false
     }
 
+    /// Whether the local WAL ends on a timeline that a forced quorum dropped from the cluster's history.
     var holdsLostBranch: Bool {
         (postgres.report?.position ?? postgres.report?.settled).map(isOnLostBranch) ?? false
     }
 
-    /// Called once the local WAL follows the open history. Other uses of these timeline IDs no longer matter.
+    /// Forgets the timelines that a forced quorum dropped. This is called once the local Postgres follows the
+    /// cluster's current history, after which other uses of the same timeline IDs no longer matter.
     mutating func forgetLostBranches() {
         guard store.data.lostBranches != nil else { return }
         var record = store.data
@@ -302,11 +338,13 @@ extension Node {
         write(record)
     }
 
-    /// How much longer a primary that a forced quorum left behind may take writes.
+    /// How much longer the Raft leader must wait before a promotion, because a primary that a forced quorum
+    /// excluded may still accept writes. The value is zero when no wait is needed.
     ///
-    /// That primary may be alive, and may only just have lost the last voter that heard of the new
-    /// generation. The promises of its voters do not bind the new generation, so the leader waits out its
-    /// lease. A pending change of the lease may have taken effect there unseen, so the longer lease counts.
+    /// The old primary may be alive, and a voter may have renewed its lease just before that voter learned of
+    /// the forced quorum. The old voters' promises to elect no other leader do not bind the new voters, so
+    /// the new leader must wait for that lease to expire. A pending change of the lease duration may have
+    /// taken effect among the excluded members, so the longer of the two durations is used.
     var timeForLeftBehind: Duration {
         guard let document, document.pendingOverride?.kind == .quorum, let promotion = leadership?.promotion
         else { return .zero }
@@ -316,10 +354,13 @@ extension Node {
 }
 
 extension ClusterDocument {
-    /// Timeline IDs to skip, because the members that were left behind may go on promoting unheard.
+    /// The number of timeline IDs that a forced quorum skips, multiplied by the forcing member's place in the
+    /// member list. The excluded members may continue to promote standbys unnoticed, and would otherwise use
+    /// the same IDs.
     private static let timelinesLeftOut: Timeline = 8
 
-    /// The document of a new generation without the members in `gone`.
+    /// Returns the cluster document that a forced quorum starts with. It has the given voters, synchronous
+    /// set and primary region, and lacks the members in `gone`. Any switchover or pause is cancelled.
     func beginningGeneration(
         without gone: [MemberID], _ voters: [MemberID], _ syncMembers: [MemberID], _ region: String,
         _ override: Override,

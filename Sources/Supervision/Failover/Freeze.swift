@@ -1,7 +1,11 @@
 import Consensus
 
-// The freeze: before a promotion, standbys stop receiving WAL and report where theirs ends.
-
+/// The rules of the *freeze*, the step of a failover in which the standbys stop receiving WAL and report
+/// where their WAL ends (protocol: Freeze). After the freeze, the old primary gets no more acknowledgements
+/// from them, and their positions can be compared.
+///
+/// A standby is frozen by closing its *gate*: the agent removes a file that the walreceiver needs in order to
+/// connect.
 extension Rule {
     static let startFrozen = Rule(
         name: "start-frozen",
@@ -76,20 +80,25 @@ extension Rule {
 }
 
 extension FreezeAnswer {
+    /// Marks the answer as that of a standby that can't be promoted yet, because it is still replaying its
+    /// WAL. `end` is the furthest position at which that WAL can end.
     mutating func stillReplays(upTo end: Position) {
         (endInFiles, unpromotable) = (end, unpromotable ?? "it is still replaying its WAL")
     }
 }
 
 extension Node {
-    /// Whether this leader must make a new primary, for which the members must first be frozen.
+    /// Whether this member is the Raft leader and must promote a new primary. Before the promotion, the
+    /// members must be frozen, which means that they stop receiving WAL.
     var needsFreeze: Bool {
         guard isLeader, let document, document.systemIdentifier != nil, !isBarredByPause, !isReleased else {
             return false
         }
         if isHeldForUpgrade || mustUndo || mustInstall || view.refusesWrites { return false }
         if raft.hard.accepted?.document.demotion != nil { return false }
-        // Before its first commit, a leader may freeze only if it can't be the primary that resumes.
+        // Until the leader has committed an entry of its own term, it does not know which document is final.
+        // If either the accepted or the committed document names it as the primary, it may be able to
+        // continue in that role, so it must not freeze the standbys yet.
         let accepted = raft.hard.accepted?.document.primary?.member
         guard raft.hasOwnCommit || (accepted != me && document.primary?.member != me) else { return false }
         if document.primary?.member == me, document.primary?.epoch == raft.term { return false }
@@ -97,7 +106,8 @@ extension Node {
         return postgres.report != nil && !mayResume && !canReopen
     }
 
-    /// A leader at a new address may have to fetch WAL from here, so pg_hba.conf must admit it now.
+    /// Whether this frozen standby must update its pg_hba.conf now, because a member has a new address. That
+    /// member may be the Raft leader, and may have to fetch WAL from this standby before its promotion.
     fileprivate var mustAdmitMovedMember: Bool {
         guard postgres.state == .standby, jobs.background == nil, mayTry(.configure),
             let admitted = postgres.applied?.memberAddresses,
@@ -106,7 +116,9 @@ extension Node {
         return !wanted.memberAddresses.allSatisfy(admitted.contains)
     }
 
-    /// This member has proposed to resume as primary. What it hears meanwhile is evaluated after the commit.
+    /// Whether this member has proposed a cluster document in which it continues as the primary in the
+    /// current term. Anything that it learns in the meantime is evaluated only after that document is
+    /// committed.
     private var isGoingOn: Bool {
         guard let document = raft.hard.accepted?.document, let primary = document.primary else {
             return false
@@ -114,9 +126,12 @@ extension Node {
         return primary.member == me && primary.epoch == raft.term && document.hasOpenPrimary
     }
 
+    /// Handles the Raft leader's request to stop receiving WAL. The term is written to the state file, so
+    /// that the member stays frozen after a restart.
     mutating func takeFreeze(_ term: Term, from sender: Sender) {
         guard term == raft.term, raft.leader == sender.member || sender.member == me else { return }
-        // A leader of release 0.4 does not know that the cluster is demoted.
+        // The request is ignored while the cluster is being demoted to a standby cluster. A leader that runs
+        // Matriarch 0.4 does not know about the demotion, and would promote a member.
         if view.isDemoting { return }
         failover.freezeAsked(by: sender.member, in: term)
         if store.data.frozenTerm < term {
@@ -126,18 +141,21 @@ extension Node {
         }
     }
 
-    /// The leader repeats its freeze request until the member's answer is final.
+    /// On the Raft leader, asks the data members to stop receiving WAL and to report their WAL position. The
+    /// request is repeated until the member's answer is final.
     mutating func askForFreezes() {
         guard isLeader, needsFreeze, let document, let promotion = leadership?.promotion else { return }
         if failover.owedFreeze?.term != raft.term { takeFreeze(raft.term, from: identity) }
         for member in document.members where member.kind == .data && member.id != me {
-            // An obstacle to a member's promotion may pass, or be forgotten when its agent restarts.
+            // A member that reported an obstacle to its promotion is asked again even after a final answer.
+            // The obstacle may disappear, or be forgotten when the member's agent restarts.
             guard !promotion.isFinal(member.id) || promotion.answer(of: member.id)?.unpromotable != nil else {
                 continue
             }
             send(.freeze(term: raft.term), to: .member(member.id))
         }
-        // A witness holds no data, so only its vote in the election is needed.
+        // A witness has no WAL to freeze, and only its vote in the election is needed, so the leader fills in
+        // the witness's answer itself.
         for member in document.members where member.kind == .witness && promotion.answer(of: member.id) == nil
         {
             let answer = witnessAnswer
@@ -152,7 +170,9 @@ extension Node {
             lastPrimary: nil)
     }
 
-    /// Answers the leader whenever the verdict changes, but never before the frozen term is on disk.
+    /// Sends the answer to the leader's freeze request whenever the verdict has changed. The answer is never
+    /// sent before the term of the freeze is on disk, because a restarted member could otherwise resume
+    /// replication from the old primary.
     mutating func answerFreeze() {
         guard let owed = failover.owedFreeze, owed.term == raft.term, store.data.frozenTerm >= owed.term
         else {
@@ -176,6 +196,8 @@ extension Node {
         }
     }
 
+    /// This member's current answer to a freeze request: where its WAL ends, or why it can't report a
+    /// position.
     private var freezeVerdict: FreezeAnswer.Verdict {
         switch store.data.state {
         case .none, .cloning, .rewinding, .joining: return .noData
@@ -189,28 +211,31 @@ extension Node {
             if let why = startFailure { return .refused(why) }
             return .pending(postgresCondition)
         }
-        // The report may be older than the order, so a running `follow` counts as an open gate.
+        // A running `follow` operation restarts replication, and the last report from Postgres may not show
+        // that yet. So the member does not count as frozen while that operation runs.
         if case .follow? = jobs.foreground?.order { return .pending("it has yet to stop replication") }
         guard report.gate == .closed else { return .pending("the walreceiver is being stopped") }
         guard let settled = report.settled else { return .pending(unsettledReason) }
         if isOnLostBranch(settled) { return .noData }
-        // A partial record past the fork must not disqualify the rest of the WAL.
+        // WAL can appear diverged only because it ends in a partial record past the fork. The position is
+        // then reported without that record, so that the rest of the WAL still counts.
         return .frozen(document?.standing(of: settled) == .diverged ? walEnd ?? settled : settled)
     }
 
-    /// Where the WAL ends at the latest, if nothing but replay keeps the verdict pending.
+    /// An upper bound for the end of the local WAL, read from the files in pg_wal. It is nil unless
+    /// replication has stopped and unfinished replay is the only reason why the exact end is not known yet.
     private var frozenEndInFiles: Position? {
         guard let report = postgres.report, let end = report.endInFiles, report.gate == .closed, isAlive,
             armedEpoch == nil, !mustInstall, !mustUndo, !isOnLostBranch(end),
             document?.standing(of: end) != .diverged,
-            // Any other order may add WAL that the report does not show.
+            // Any operation other than the freeze may add WAL that the report does not show yet.
             jobs.foreground == nil || jobs.foreground?.order == .freeze
         else { return nil }
         return end
     }
 
-    /// Why the local Postgres is down and stays down for now. It receives and acknowledges nothing, and the
-    /// end of its WAL is unknown.
+    /// The reason why the local Postgres is down and will stay down for now; nil if it runs or may still
+    /// start. In this state Postgres receives and acknowledges no WAL, and the end of its WAL is unknown.
     var startFailure: String? {
         guard !isAlive, postgres.state == .stopped || postgres.state == .absent else { return nil }
         if let why = postgres.report?.unusable ?? startObstacle { return why }
@@ -219,7 +244,8 @@ extension Node {
         return "Postgres does not start: \(jobs.failure(of: .startStandby)?.reason ?? "")"
     }
 
-    /// Called on each step: notes when a majority, this member included, has given final answers.
+    /// Records the time at which this leader and a majority of the voters have given final answers to the
+    /// freeze request. This is called on every step of the node.
     mutating func countFrozen() {
         guard let document, let promotion = leadership?.promotion, promotion.majorityFrozenAt == nil,
             needsFreeze
@@ -229,10 +255,12 @@ extension Node {
         }
     }
 
-    /// The least time between two restarts to raise settings, in case a restart does not raise them.
+    /// The minimum time between two restarts that raise settings to the primary's values. It prevents a tight
+    /// restart loop if a restart does not raise them.
     static let raiseInterval: Duration = .seconds(10)
 
-    /// Whether this standby must restart because its settings are too low for replay and for a promotion.
+    /// Whether this standby must restart because settings such as `max_connections` are lower than on the
+    /// primary. With such settings it can neither replay WAL nor be promoted.
     var mustRaiseSettings: Bool {
         guard postgres.state == .standby, armedEpoch == nil, postgres.report?.isBelowRequirements == true,
             hasUsableData
@@ -240,7 +268,8 @@ extension Node {
         return postgres.startedAt.map { now - $0 >= Node.raiseInterval } ?? true
     }
 
-    /// Whether this member is frozen for a term whose primary is not open yet.
+    /// Whether this member must keep replication stopped for a failover. A freeze lasts until the cluster has
+    /// committed a successfully promoted or continuing primary for the term of the freeze or a later term.
     var isHeldFrozen: Bool {
         guard store.data.frozenTerm > 0 else { return false }
         return !hasOpenLineage || view.thawedTerm < store.data.frozenTerm

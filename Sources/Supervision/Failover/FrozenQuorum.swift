@@ -1,8 +1,11 @@
 import Consensus
 
-/// Whether the frozen members are certain to hold every acknowledged write (protocol: Durability).
+/// Checks, with synchronous replication, that a failover can't lose an acknowledged write (protocol:
+/// Durability). The *frozen* members, which have stopped replication and reported where their WAL ends, must
+/// be certain to hold every such write.
 extension Node {
-    /// Why a promotion could lose an acknowledged write; nil when it can't.
+    /// Returns why promoting the frozen member with the most WAL could lose an acknowledged write, or nil if
+    /// no such write can be lost.
     func missingSyncMembers(
         _ frozen: [(MemberID, Position)], _ document: ClusterDocument, _ promotion: Promotion
     ) -> String? {
@@ -24,10 +27,12 @@ extension Node {
         return nil
     }
 
-    /// The diverged members that still count towards the synchronous set.
+    /// Returns the members whose WAL has diverged, but which still count as frozen members of the synchronous
+    /// set.
     ///
-    /// Valid data that has diverged, such as that of a primary which died with unsent WAL, holds the whole
-    /// history up to the fork. If the other members reach the fork, no write that counts is on it alone.
+    /// A member with valid but diverged data, such as a primary that died with unsent WAL, holds the complete
+    /// history up to the fork. If the WAL of `syncMembers` reaches that fork, the diverged member can't be
+    /// the only holder of a write that must survive.
     private func branchedOff(
         before syncMembers: [(MemberID, Position)], _ document: ClusterDocument, _ promotion: Promotion
     ) -> [MemberID] {
@@ -41,7 +46,9 @@ extension Node {
         }.map(\.member)
     }
 
-    /// Whether the member may be the only one to hold a write that was acknowledged to a client.
+    /// Whether `member` could be the only frozen member that holds a write which was acknowledged to a
+    /// client. That is possible for a member of the synchronous set, for the last primary, and for a member
+    /// that has all WAL of a cleanly stopped primary.
     func mayHoldAcknowledged(
         _ member: MemberID, _ position: Position, _ document: ClusterDocument
     ) -> Bool {
@@ -49,6 +56,7 @@ extension Node {
             || holdsFinal([(member, position)], document)
     }
 
+    /// Returns the member's name and the reason why its WAL does not count, for a message.
     private func absence(_ member: MemberID, _ promotion: Promotion) -> String {
         switch promotion.answer(of: member)?.verdict {
         case .pending(let why), .refused(let why): "\(member) (\(why))"
@@ -58,7 +66,9 @@ extension Node {
         }
     }
 
-    /// Whether a frozen member has all the WAL that the previous primary wrote before its clean stop.
+    /// Whether one of the `frozen` members has all the WAL that the previous primary wrote before its clean
+    /// shutdown. In a standby cluster that is being promoted, the WAL must instead reach the recorded end of
+    /// the source's WAL.
     private func holdsFinal(_ frozen: [(MemberID, Position)], _ document: ClusterDocument) -> Bool {
         if let end = document.source?.end { return frozen.contains { $0.1.lsn >= end.lsn } }
         guard let final = switchover.final, final.term + 1 >= raft.term, final.term < raft.term,
@@ -67,8 +77,11 @@ extension Node {
         return frozen.contains { $0.1.timeline == final.position.timeline && $0.1.lsn >= final.position.lsn }
     }
 
-    /// Whether the member is the last primary, and so has every write that it acknowledged. A member that was
-    /// only about to be primary acknowledged nothing, and had proven to hold all earlier writes.
+    /// Whether `member` is the last primary and its WAL is on that primary's timeline, so that it has every
+    /// write that it acknowledged.
+    ///
+    /// The result is also true for a member whose promotion did not finish, if it still has the WAL with
+    /// which it was chosen. Such a member acknowledged nothing, and was proven to hold all earlier writes.
     private func isWholeOfLastPrimary(
         _ member: MemberID, _ position: Position, _ document: ClusterDocument
     ) -> Bool {
@@ -78,22 +91,24 @@ extension Node {
         return position.timeline == lineage.parent && position.lsn >= start
     }
 
-    /// Whether the member's WAL ends before a position that it was known to have. Then its directory was
-    /// restored to an older state, and lacks the writes that it acknowledged since.
+    /// Whether the WAL of `member` ends before a position that the member was known to have. In that case its
+    /// data directory was restored to an older state, and lacks writes that the member has acknowledged.
     ///
-    /// - Parameter end: the last position of the member's WAL that is part of the history.
+    /// - Parameter end: the last position of the member's WAL that is part of the cluster's history.
     private func hasGoneBack(
         _ member: MemberID, _ end: Position, _ document: ClusterDocument, _ promotion: Promotion
     ) -> Bool {
-        // After a promotion has begun, the parent timeline ends a little before the member's old position.
+        // Once a member's promotion has begun, the parent timeline ends slightly before the position that the
+        // member reported earlier. That is not a sign of a restored directory.
         if document.isUnopenedTip(end, of: member) { return false }
         let heard = promotion.answers.map(\.answer.lastPrimary) + [peers.lastPrimary]
-        // A primary's reported position counts only against that primary. A member that was about to follow
-        // it never had that WAL.
+        // A position that a primary was heard to have is compared only with that primary's own WAL. A standby
+        // that was about to follow that primary never had this WAL.
         let written = heard.compactMap(\.self).filter { document.lineage($0.timeline)?.member == member }
         let chosenAt = document.lineages.filter { $0.member == member }.compactMap(\.start)
         let known = [report(of: member)?.report.position].compactMap(\.self) + written + chosenAt
-        // WAL is flushed by pages, so a reported position may lie within a record that was never completed.
+        // WAL is flushed in pages, so a reported position may lie inside a record that was never completed. A
+        // position within that last partial record does not prove that WAL was lost.
         let begun = promotion.answer(of: member)?.begunRecordEnd ?? end.lsn
         return known.contains { position in
             guard let held = document.historyHeld(by: position), held > end.lsn else { return false }

@@ -1,12 +1,16 @@
 public import Consensus
 
-/// An operator's request that no member be promoted for a while (protocol: Pause).
+/// An operator's request, made with `matriarch pause`, to turn off automatic failover (protocol: Pause).
+/// During a pause only the last primary may run as primary.
 public struct Pause: Hashable, Codable, Sendable {
-    /// The version of the document when the pause was requested. It tells one pause from the next.
+    /// The version of the cluster document when the pause was requested. The version distinguishes one pause
+    /// from the next.
     public var since: Version
-    /// The pause ends by itself after this time; nil is never.
+    /// The duration after which the pause ends automatically, in milliseconds; nil if the pause has no time
+    /// limit.
     public var milliseconds: Int64?
-    /// The end for display, in seconds since 1970 by the clock of the agent that was asked.
+    /// The time at which the pause ends, in seconds since 1970 by the clock of the agent that received the
+    /// command. It is only displayed, and is nil if the pause has no time limit.
     public var until: Int64?
 }
 
@@ -36,20 +40,25 @@ extension Rule {
 extension Node {
     var isPaused: Bool { document?.pause != nil }
 
-    /// How much of the pause is left; nil when not paused, or paused without an end.
+    /// The remaining duration of the pause; nil if the cluster is not paused, or if the pause has no time
+    /// limit.
     var pauseLeft: Duration? {
         guard let heard = failover.pause, let length = heard.pause.milliseconds else { return nil }
         return max(.zero, heard.at + .milliseconds(length) - now)
     }
 
-    /// During a pause only the primary on record may be promoted. It has no other way back once its agent
-    /// can't be sure of its WAL.
+    /// Whether a pause forbids the promotion of this member. A pause counts as soon as it is in the accepted
+    /// cluster document, even if it is not known to be committed.
+    ///
+    /// The member that the document names as the primary may still be promoted. If its agent can't be sure
+    /// that its WAL is complete, a promotion is the only way for that member to become the primary again.
     var isBarredByPause: Bool {
         let accepted = raft.hard.accepted?.document
         guard isPaused || accepted?.pause != nil else { return false }
         return !isPrimaryOnRecord || accepted?.primary?.member != me
     }
 
+    /// Records the event that the cluster was paused or resumed.
     mutating func recordPause(_ document: ClusterDocument) {
         let end = document.pause?.milliseconds.map { " for \($0 / 1000) s" } ?? ""
         let text =
@@ -60,7 +69,8 @@ extension Node {
         record(isPaused ? .paused : .resumed, .warning, text)
     }
 
-    /// The primary on record, when this leader should release the term to it because the cluster is paused.
+    /// The last primary, if this Raft leader should hand the leadership back to it because the cluster is
+    /// paused; nil otherwise.
     var pausedPrimary: MemberID? {
         guard isLeader, isPaused, raft.canPropose, isFenced,
             let primary = document?.primary?.member, primary != me, isReachable(primary),
@@ -71,6 +81,7 @@ extension Node {
         return primary
     }
 
+    /// Handles `matriarch pause` on the Raft leader. `milliseconds` and `until` are stored in the `Pause`.
     mutating func judgePause(
         _ milliseconds: Int64?, _ until: Int64?, _ document: ClusterDocument
     ) -> CommandAnswer {
@@ -86,6 +97,7 @@ extension Node {
             ])
     }
 
+    /// Handles `matriarch resume` on the Raft leader.
     mutating func judgeResume(_ document: ClusterDocument) -> CommandAnswer {
         guard document.pause != nil else {
             return CommandAnswer(verdict: .accepted, lines: ["the cluster is not paused"])

@@ -1,7 +1,10 @@
 import Consensus
 
-// The rules by which a leader reserves a timeline and promotes, or passes the term to a better member.
-
+/// The rules by which the Raft leader reserves a timeline and promotes its Postgres, or hands the leadership
+/// to a better candidate (protocol: Promotion).
+///
+/// Each promotion has a `Lineage` record in the cluster document. The record is *reserved* before the
+/// promotion, so that no timeline ID is used twice, and becomes *open* when the promotion has succeeded.
 extension Rule {
     static let burnPromotion = Rule(
         name: "burn-promotion",
@@ -140,19 +143,23 @@ extension Rule {
 }
 
 extension Node {
-    /// This leader reserved a timeline for itself in its own term and has not opened it.
+    /// Whether this member is the Raft leader and has reserved a timeline for its own promotion in the
+    /// current term, but the success of that promotion is not committed yet.
     var isReservedHere: Bool {
         guard isLeader, let primary = view.primary else { return false }
         return primary.member == me && primary.epoch == raft.term && view.lineage?.status == .reserved
     }
 
+    /// The value that the state file must hold before this member's Postgres is promoted: the current term
+    /// and the reserved timeline.
     var promotionIntent: Intent {
         .promoting(epoch: raft.term, timeline: document?.primary?.timeline ?? 0)
     }
 
+    /// Handles the outcome of the operation that promotes the local Postgres.
     mutating func concludePromotion(_ plan: PromotionPlan, _ outcome: PostgresOutcome) {
-        // Whatever the guard reports by now, the outcome counts if it is for the timeline reserved in this
-        // term.
+        // The outcome counts if it is for the timeline that was reserved in this term, regardless of what the
+        // guard has reported since.
         guard isReservedHere, document?.primary?.timeline == plan.timeline else { return }
         switch outcome.result {
         case .promoted(let timeline, let switchLSN):
@@ -167,8 +174,9 @@ extension Node {
         failover.promotionFailed(at: now)
     }
 
-    /// Fails a promotion that can't even be ordered, because Postgres does not answer. Otherwise this member
-    /// would hold the term for ever, though others could lead.
+    /// Marks the promotion as failed if the timeline was reserved `Timings.promoteTimeout` ago and the
+    /// promotion could not even be started, because Postgres does not respond. Otherwise this member would
+    /// stay the Raft leader forever, although another member could be promoted.
     mutating func boundPromotion() {
         guard let since = leadership?.promotion.reservedAt, isReservedHere, jobs.foreground == nil,
             leadership?.promotion.promoted == nil,
@@ -179,7 +187,8 @@ extension Node {
         record(.failed, .warning, "\(me) could not be promoted within \(waited) s")
     }
 
-    /// Writes the intent to promote along with the document that reserves the timeline.
+    /// Writes the intent to promote to the state file, and proposes `document`, which reserves the new
+    /// timeline for this member. Returns whether the document was proposed.
     mutating func reserveTimeline(by document: ClusterDocument) -> Bool {
         guard raft.canPropose else { return false }
         var record = store.data

@@ -1,33 +1,42 @@
 import Consensus
 
-/// A leader's way from its election to the promotion of its Postgres (protocol: Promotion).
+/// The progress of a failover on the Raft leader, from its election to the promotion of its Postgres
+/// (protocol: Promotion).
 ///
-/// Members answer the freeze, the leader may pull WAL from one of them, reserves a timeline and promotes.
+/// The leader first *freezes* the members: each member stops receiving WAL and answers with the end of its
+/// WAL. The leader may then *pull* (fetch) missing WAL from one of them. Finally it reserves a timeline ID in
+/// the cluster document and promotes its Postgres.
 struct Promotion: Sendable {
-    /// WAL that the leader is fetching from a frozen member that has more and cannot lead.
+    /// A fetch of WAL by the Raft leader from a member that has more WAL, but is not the one to be promoted.
     struct Pull: Sendable {
         let from: MemberID
+        /// The position up to which WAL is fetched.
         let position: Position
         let since: Instant
     }
 
     let term: Term
     let startedAt: Instant
-    /// Sorted by member.
+    /// The latest answer of each member to the freeze request, sorted by member.
     private(set) var answers: [(member: MemberID, answer: FreezeAnswer)] = []
+    /// When this leader and a majority of the voters had given final answers to the freeze request; nil until
+    /// then.
     private(set) var majorityFrozenAt: Instant?
+    /// The latest fetch of WAL; nil if none was started, or if the latest one failed.
     private(set) var pull: Pull?
-    /// The members from which a pull was begun.
+    /// The members from which the leader has started to fetch WAL in this term.
     private(set) var pulled: [MemberID] = []
-    /// Whether a member had to be asked for its WAL a second time.
+    /// Whether the leader has had to start a second fetch of WAL from the same member.
     private(set) var hasRepeatedPull = false
-    /// Whether an operator has consented to losing the WAL that the pulls have not brought.
+    /// Whether an operator has consented to losing the WAL that the leader has failed to fetch.
     private(set) var isPullGivenUp = false
-    /// When this term's timeline was reserved. The promotion must be over within a timeout from then.
+    /// When the reservation of this term's timeline was committed; nil until then. The timeout of the
+    /// promotion is measured from this time.
     private(set) var reservedAt: Instant?
-    /// Where Postgres says that its new timeline begins.
+    /// The new timeline and the LSN at which it begins, as reported by Postgres; nil until the promotion has
+    /// succeeded.
     private(set) var promoted: (timeline: Timeline, switchLSN: LSN)?
-    /// When the document opened this term's timeline.
+    /// When the successful promotion was committed to the cluster document; nil until then.
     private(set) var promotedAt: Instant?
     private(set) var hasFailed = false
 
@@ -38,7 +47,8 @@ struct Promotion: Sendable {
 
     func answer(of member: MemberID) -> FreezeAnswer? { answers.first { $0.member == member }?.answer }
 
-    /// Whether the member's answer is final: frozen, nothing to freeze, or down and unable to say.
+    /// Whether `member` has given a final answer to the freeze request. The answer is final if the member has
+    /// reported the end of its WAL, has no usable data, or has a Postgres that is down and does not start.
     func isFinal(_ member: MemberID) -> Bool {
         switch answer(of: member)?.verdict {
         case .frozen, .noData, .refused: true
@@ -46,18 +56,21 @@ struct Promotion: Sendable {
         }
     }
 
-    /// Whether the leader knows what the member holds. It waits for one that is down as for one that is away.
+    /// Whether the leader knows how much usable WAL `member` has. Unlike `isFinal`, this is false for a
+    /// member whose Postgres does not start, so the leader waits for that member as for an unreachable one.
     func isKnown(_ member: MemberID) -> Bool {
         if case .refused = answer(of: member)?.verdict { return false }
         return isFinal(member)
     }
 
+    /// Stores a member's answer to the freeze request. An answer for another term is ignored.
     mutating func heard(_ answer: FreezeAnswer, from member: MemberID) {
         guard answer.term == term else { return }
         var answer = answer
         if let known = self.answer(of: member) {
-            // The end of a frozen WAL stays true though its Postgres may be down by now, and the last
-            // primary's position stays known though the member's agent may have forgotten it.
+            // Two facts are kept from the member's earlier answer. The reported end of its WAL remains true
+            // even if its Postgres has gone down since. The last primary's position remains known even if the
+            // member's agent has forgotten it.
             if case .frozen = known.verdict {
                 switch answer.verdict {
                 case .pending, .refused:
@@ -74,8 +87,9 @@ struct Promotion: Sendable {
         countEndsInFiles()
     }
 
-    /// A member that still replays counts as frozen once another, which could be promoted, holds all that its
-    /// files may hold. So no WAL has to come from it, and a bound that is too high does no harm.
+    /// Counts a member that is still replaying as frozen, if another member that could be promoted has all
+    /// the WAL that the replaying member's files can hold. No WAL then has to be fetched from the replaying
+    /// member, so it does no harm if `endInFiles`, an upper bound, is too high.
     private mutating func countEndsInFiles() {
         for index in answers.indices {
             guard case .pending = answers[index].answer.verdict, let end = answers[index].answer.endInFiles
@@ -98,6 +112,8 @@ struct Promotion: Sendable {
     mutating func pullFailed() { pull = nil }
     mutating func giveUpPull() { isPullGivenUp = true }
 
+    /// Records when a committed cluster document first shows this term's timeline as reserved, and when it
+    /// first shows the promotion as successful.
     mutating func committed(_ document: ClusterDocument, at now: Instant) {
         guard let lineage = document.currentLineage, lineage.epoch == term else { return }
         if lineage.status == .reserved, reservedAt == nil { reservedAt = now }

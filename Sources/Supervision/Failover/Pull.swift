@@ -1,7 +1,7 @@
 import Consensus
 
-// Before its promotion, a leader fetches the WAL that it lacks from a frozen member.
-
+/// The rule by which the Raft leader *pulls* WAL before its promotion: it streams the WAL that it lacks from
+/// a *frozen* member, which is a standby that has stopped replication for the failover.
 extension Rule {
     static let pullTail = Rule(
         name: "pull-tail",
@@ -22,15 +22,22 @@ extension Rule {
 }
 
 extension Node {
-    /// The timeout of one pull without progress. Postgres fetches nothing before it has replayed what it has.
+    /// How long one attempt to fetch WAL may last without progress. Progress in replay also counts, because
+    /// Postgres fetches nothing until it has replayed the WAL that it already has.
     static let pullTime = Duration.seconds(10)
 
-    /// The member to pull from: the one with the most WAL beyond `position`, that of the chosen successor.
+    /// Returns the member from which to fetch WAL: the one with the most WAL beyond `position`, which is
+    /// where the WAL of the member to be promoted ends. Returns nil if there is nothing worth fetching.
     ///
-    /// Each member is tried once. In mode `off`, WAL that can't be fetched counts against the allowed lag. In
-    /// quorum modes the leader keeps trying where the WAL may hold an acknowledged write: on the synchronous
-    /// set, and on the member that was, or was about to be, the primary. Extra WAL on other members was never
-    /// acknowledged, and is not worth fetching from another region.
+    /// Normally each member is tried once. With asynchronous replication, WAL that can't be fetched then
+    /// counts as lag against `maximum_lag_on_failover`.
+    ///
+    /// With synchronous replication, the leader keeps trying members whose WAL may hold an acknowledged
+    /// write: the synchronous set, and the member that was, or was about to be, the primary. Extra WAL on any
+    /// other member was never acknowledged, and is not worth fetching from another region.
+    ///
+    /// - Parameter isBound: whether every acknowledged write must survive, which is the case with synchronous
+    ///   replication unless an operator has forced the failover.
     func fullest(
         _ frozen: [(MemberID, Position)], beyond position: Position, _ document: ClusterDocument,
         _ promotion: Promotion, isBound: Bool
@@ -48,7 +55,8 @@ extension Node {
         return best
     }
 
-    /// Whether this leader streams from a frozen member, within `pullTime`, and still lacks some of its WAL.
+    /// Whether this Raft leader is fetching WAL from another member, still lacks some of that WAL, and has
+    /// started or made progress within the last `pullTime`.
     var isPulling: Bool {
         guard let pull = leadership?.promotion.pull,
             now - max(pull.since, replay.advancedAt ?? pull.since) < Node.pullTime
@@ -57,12 +65,15 @@ extension Node {
         return document.isFresher(pull.position, than: mine)
     }
 
+    /// Makes the local Postgres stream WAL from `member`, in order to reach `position`. Returns whether the
+    /// operation was started.
     mutating func beginPull(from member: MemberID, _ position: Position) -> Bool {
         guard let mine = myRecord, let document, let source = document.member(member) else { return false }
         leadership?.promotion.beginPull(from: member, upTo: position, at: now)
         var upstream = document.upstream(
             for: mine, named: mine.joiningName, from: source, on: position.timeline)
-        // Only a primary brings the document's list up to date.
+        // The member's own report says which TLS certificate it presents. The cluster document may be out of
+        // date on this point, because only a primary updates its list of certificates.
         if let isOwn = showsOwnCertificate(member) { upstream.tls?.isOwnCertificate = isOwn }
         record(
             .pull, .notice,

@@ -1,8 +1,8 @@
 import Consensus
 
-// Work that waits until a new primary is open, because it would take the processor or the disk from the
-// failover (protocol: Giving way). Each wait is bounded, and no safety rule depends on one.
-
+/// The rules that postpone work until a new primary *opens*, which means that it starts to accept clients.
+/// The work would take CPU time or disk bandwidth from the failover or switchover (protocol: Giving way).
+/// Every such wait has a time limit, and no safety rule depends on these waits.
 extension Rule {
     static let giveWay = Rule(
         name: "give-way",
@@ -22,34 +22,42 @@ extension Rule {
 }
 
 extension Node {
-    /// A normal switchover is over within this time. Work that is put off for an opening waits no longer.
+    /// The longest time for which work is postponed while a new primary is about to accept clients. A normal
+    /// switchover finishes within this time.
     private static let openingTime = Duration.seconds(2)
-    /// Less, because the successor needs the former primary after all if a standby is lost meanwhile.
+    /// The longest time for which a former primary delays its start as a standby. It is shorter than
+    /// `openingTime`, because the new primary needs the former one after all if another standby is lost in
+    /// the meantime.
     private static let startDelay = Duration.seconds(1)
 
-    /// The clients that were held all log in right after the opening.
+    /// How long work stays postponed after the primary has started to accept clients. All clients that the
+    /// proxies held back log in during this time.
     private static let loginTime = Duration.milliseconds(300)
 
-    /// Whether clients are held for an opening that is about to happen, or are logging in after it.
+    /// Whether the proxies are holding clients for a primary that is about to accept them, or those clients
+    /// are logging in right now.
     var isOpeningUnderWay: Bool {
         guard let leadership else { return awaitsOpening || isRecent(peers.reopenedAt) }
-        // The former primary may need a checkpoint and a rewind before it can acknowledge anything.
+        // The former primary is not counted as a standby, because it may need a checkpoint and a rewind
+        // before it can acknowledge any commit.
         guard let opened = leadership.primary.openedAt else { return isAboutToOpen(without: formerPrimary) }
         return leadership.promotion.promoted != nil && isRecent(opened)
     }
 
     private func isRecent(_ opening: Instant?) -> Bool { opening.map { now - $0 < Node.loginTime } ?? false }
 
-    /// On a standby: clients have been held for a moment only.
+    /// On a standby, whether the leader's heartbeats say that the primary accepts no clients, but said less
+    /// than `openingTime` ago that it did.
     private var awaitsOpening: Bool {
         guard peers.beacon?.beacon.opened == false, let openBeacon = peers.openBeacon else { return false }
         return now - openBeacon.at < Node.openingTime
     }
 
-    /// On the leader: clients wait for a synchronous set that the standbys of this region are about to
-    /// satisfy.
+    /// On the Raft leader, whether the primary is expected to accept clients in a moment. That is the case if
+    /// the leader was elected less than `openingTime` ago, commits must wait for synchronous standbys, and
+    /// enough of those standbys are reachable.
     ///
-    /// - Parameter absent: a member that is not counted on.
+    /// - Parameter absent: a member that should not be counted as an available standby.
     func isAboutToOpen(without absent: MemberID? = nil) -> Bool {
         guard let leadership, leadership.primary.openedAt == nil,
             now - leadership.startedAt < Node.openingTime, let document
@@ -61,9 +69,11 @@ extension Node {
         return syncSet.acknowledgements > 0 && able >= syncSet.acknowledgements
     }
 
+    /// The member that was the primary on the parent of the current timeline; nil if there is none.
     var formerPrimary: MemberID? { view.lineage?.parent.flatMap { document?.lineage($0) }?.member }
 
-    /// Whether the running standbys suffice to promote `successor` and to acknowledge its commits.
+    /// Whether `successor` can take over from this primary without its help. The running standbys must
+    /// suffice both to promote `successor` and to acknowledge its commits.
     func isDispensable(for successor: MemberID) -> Bool {
         guard isPrimaryOnRecord, !isPaused, let document, document.durability.isQuorum else { return false }
         func runs(_ member: MemberID) -> Bool {
@@ -78,13 +88,16 @@ extension Node {
             }
     }
 
+    /// Whether this former primary should delay its start as a standby, because it has just handed over to a
+    /// successor that does not need it in order to accept clients.
     fileprivate var defersStart: Bool {
         guard postgres.state == .stopped, let released = failover.dispensable, !isLeader else { return false }
         return now - released.at < Node.startDelay && raft.term <= released.term + 1
             && (peers.openBeacon?.beacon.term ?? 0 <= released.term || isRecent(peers.reopenedAt))
     }
 
-    /// Clients are not held for this standby, which is in another region.
+    /// Whether this standby should delay its connection to the new primary. The standby is outside the
+    /// primary region and is not synchronous, so no client is waiting for it.
     fileprivate var givesWay: Bool {
         guard postgres.report?.gate == .closed, awaitsOpening, let document else { return false }
         return myRecord?.region != document.primaryRegion && !document.countsOn(me)

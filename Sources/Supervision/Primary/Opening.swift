@@ -1,7 +1,10 @@
 import Consensus
 
-/// Opening the primary to clients, and the events that record it.
+/// *Opens* the primary, which means that clients are allowed to connect to it, and records the events that
+/// describe the opening.
 extension Node {
+    /// Opens the primary to clients as soon as that is safe, and records the event. Does nothing if the
+    /// primary is already open.
     mutating func noteOpening() {
         guard leadership != nil, leadership?.primary.openedAt == nil, writesAsPrimary, let leadership,
             !view.isDemoting, mayOpen(leadership)
@@ -13,7 +16,9 @@ extension Node {
         emit(.record(opening))
         recordFailover(opening)
         alarms.primaryOpened()
-        // The primary opens anyway: if it is alone, or all members run that release, no other could lead.
+        // This Postgres release must not be promoted under synchronous replication, but that is only a
+        // warning here. If this member is alone, or all members run the same release, no other member could
+        // be the primary.
         if document?.durability.isQuorum == true, let why = settings.unfitForQuorum {
             record(
                 .unpromotable, .warning,
@@ -23,13 +28,17 @@ extension Node {
         drive(.beat)
     }
 
-    /// What a client reads must survive the next failover, so enough synchronous standbys must hold it first.
+    /// Whether clients may be let in. With synchronous replication, enough synchronous standbys must first
+    /// have the primary's WAL, because whatever a client reads must survive the next failover. Otherwise it
+    /// is enough that Postgres is configured as primary, or has kept running as primary from an earlier term.
     private func mayOpen(_ leadership: Leadership) -> Bool {
         if document?.durability.isQuorum == true { return isSecured }
         return postgres.applied?.isPrimary == true
             || (leadership.primary.isResumed && leadership.primary.diedAt == nil)
     }
 
+    /// Returns the event that says that this primary accepts writes, with the cause and the duration of each
+    /// phase of the takeover.
     private func failoverRecord(_ leadership: Leadership) -> EventRecord {
         var marks = [("detected", leadership.detectedAt), ("elected", leadership.startedAt)]
         if let frozen = leadership.promotion.majorityFrozenAt { marks.append(("frozen", frozen)) }
@@ -37,9 +46,10 @@ extension Node {
             marks.append(("promoted", promoted))
         }
         marks.append(("open", now))
-        // If Postgres died under this leader, the phases before its death are left out.
+        // If Postgres died while this member was the Raft leader, the phases before its death are left out.
         var previous = leadership.primary.diedAt ?? leadership.lastHeard
-        // The leader of a standby cluster may have been elected months before its promotion.
+        // When a standby cluster is promoted, its leader may have been elected months earlier. The phases
+        // then start when the standbys stopped replication.
         if document?.formerSource != nil, cause(of: leadership) == .founded {
             previous = max(previous, leadership.promotion.majorityFrozenAt ?? previous)
         }
@@ -72,11 +82,13 @@ extension Node {
         if leadership.primary.diedAt != nil { return .postgresEnded }
         if view.lineage?.epoch != raft.term { return .returned }
         if let lineage = view.lineage, document?.isFirst(lineage) == true { return .founded }
-        // A shutdown that was cut short leaves no final position.
+        // A switchover whose shutdown was cut short reports no final WAL position, so the term in which the
+        // old primary closed to clients is checked too.
         if [switchover.final?.term, switchover.closing?.term].contains(raft.term - 1) { return .switchover }
         return raft.releasedTerm + 1 == raft.term ? .givenUp : .leaderLost
     }
 
+    /// Records an event when the first standby streams from this primary after it has opened to clients.
     mutating func noteFollowing() {
         guard let opened = leadership?.primary.openedAt, leadership?.primary.followedAt == nil, now > opened,
             postgres.report?.standbys.contains(where: {
@@ -89,7 +101,8 @@ extension Node {
         emit(.record(event))
     }
 
-    /// Why the local primary admits no clients yet; nil when it does, or when this member is not primary.
+    /// The reason why the local primary does not accept clients yet. Nil if it already accepts them, or if
+    /// this member is not the primary.
     var openingObstacle: String? {
         guard leadership != nil, leadership?.primary.openedAt == nil, writesAsPrimary else { return nil }
         if let why = jobs.failure(of: .configure)?.reason {
@@ -104,13 +117,17 @@ extension Node {
             + "of the primary's WAL"
     }
 
+    /// Proposes `document`, in which this member's running Postgres continues as the primary in the new term.
+    /// Returns whether the document was proposed.
     mutating func resumeAsPrimary(by document: ClusterDocument) -> Bool {
         guard propose(document, "\(me) continues as primary in term \(raft.term)") else { return false }
         leadership?.primary.resumed()
         return true
     }
 
-    /// Has Raft resume when the guard's first report shows this member's Postgres running as the primary.
+    /// Handles the first report that a newly started agent gets from the guard, the process that supervises
+    /// Postgres. If Postgres still runs as the cluster's primary under a valid lease, Raft is told to
+    /// campaign at once, so that Postgres can keep that role.
     mutating func reattach(to report: GuardReport) {
         guard let epoch = report.epoch, report.isPostgresAlive, report.deadline > now,
             let primary = document?.primary, primary.member == me, primary.epoch == epoch,

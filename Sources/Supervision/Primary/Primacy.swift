@@ -1,27 +1,37 @@
 import Consensus
 
-/// Whether this member is the primary, and whether it may write, resume or reopen.
+/// Determines whether this member is the primary, and whether its Postgres may accept writes, keep running in
+/// a new Raft term (*resume*), or start again without a promotion (*reopen*).
+///
+/// A primary's *epoch* is the Raft term in which it was permitted to write. The guard, which supervises
+/// Postgres, is *armed* for one epoch, and stops the primary at a deadline unless the lease is renewed.
 extension Node {
+    /// Whether the committed cluster document names this member as the primary.
     var isPrimaryOnRecord: Bool { view.isPrimaryMine }
 
+    /// Whether the promotion that created the primary's timeline is committed as successful.
     var hasOpenLineage: Bool { view.hasOpenLineage }
 
-    /// This leader is the primary on record in its own term, with its lineage open.
+    /// Whether this member is the Raft leader, and the cluster document names it as the primary for the
+    /// current term, with no promotion unfinished. Postgres need not be running.
     var holdsPrimacy: Bool {
         isLeader && isPrimaryOnRecord && hasOpenLineage && view.primary?.epoch == raft.term
     }
 
-    /// The local Postgres may write: it runs as the open primary, and the guard is armed for this term.
+    /// Whether the local Postgres runs as the cluster's current primary and may write. The guard must be
+    /// armed for the current term, and its deadline must not have passed.
     var writesAsPrimary: Bool {
         holdsPrimacy && isAlive && armedEpoch == raft.term && postgres.state == .primary
             && (fence.report.map { now < $0.deadline } ?? false)
     }
 
-    /// Postgres still runs as the open primary of an earlier term, so it can keep the role without a break.
+    /// Whether Postgres still runs as the primary of an earlier term, so that this newly elected leader can
+    /// keep it in that role without interruption.
     var canResume: Bool { mayResume && postgres.state == .primary }
 
-    /// Like `canResume`, but Postgres need not have answered yet. Its answer is worth waiting for until the
-    /// guard's deadline.
+    /// Whether the guard's report shows that Postgres may still be running as the primary of an earlier term.
+    /// Unlike `canResume`, this does not require an answer from Postgres. That answer is worth waiting for
+    /// until the guard's deadline.
     var mayResume: Bool {
         guard isLeader, isPrimaryOnRecord, hasOpenLineage, let primary = view.primary,
             primary.epoch < raft.term, let guardReport = fence.report, let epoch = guardReport.epoch
@@ -30,8 +40,9 @@ extension Node {
             && fence.overthrownTerm < epoch
     }
 
-    /// This member was the last primary, is stopped for certain and has the newest WAL, so it can start
-    /// again.
+    /// Whether this Raft leader can start its Postgres as the primary again without a promotion. The member
+    /// must have been the last primary, its Postgres must be stopped for certain, and it must have the newest
+    /// WAL.
     var canReopen: Bool {
         guard isLeader, isPrimaryOnRecord, hasOpenLineage, let primary = view.primary,
             primary.epoch < raft.term, store.data.state == .valid, postgres.state == .stopped,
@@ -41,16 +52,18 @@ extension Node {
         return position.timeline == primary.timeline && unpromotable == nil && isSureOfItsWAL
     }
 
-    /// Whether the last primary's data directory is known to hold all that was ever written to it.
+    /// Whether the last primary's data directory is known to hold all WAL that was ever written to it.
     ///
-    /// An agent that saw this Postgres write knows. An agent that found it stopped may be looking at a
-    /// restored older directory, while a member with more WAL is unreachable. Starting would then write
-    /// different WAL at the same LSNs of one timeline. That cannot happen if no other member holds data.
+    /// An agent that saw this Postgres run as the primary can be sure. An agent that found Postgres stopped
+    /// can't: the directory may have been restored from an older copy, while a member with more WAL is
+    /// unreachable. Starting as primary would then write different WAL at the same LSNs of the same timeline.
+    /// That risk does not exist if no other member holds data.
     var isSureOfItsWAL: Bool {
         postgres.wasPrimary || document?.members.contains { $0.id != me && $0.kind == .data } == false
     }
 
-    /// What Postgres should be configured with, by the committed document and the local disk.
+    /// Returns the configuration that the local Postgres should have as a primary or as a standby. It is
+    /// derived from the committed cluster document and the state of the local disk.
     func managedConfiguration(asPrimary: Bool) -> ManagedConfiguration? {
         var configuration = asPrimary ? view.asPrimary : view.asStandby
         configuration?.savesSpace = space.isSaving
@@ -58,14 +71,16 @@ extension Node {
         return configuration
     }
 
-    /// Clients may connect: roles, slots and pg_hba are in force in this term.
+    /// Whether clients may connect to the local primary. Its roles, replication slots and pg_hba.conf are in
+    /// force for this term, and it is not closed for a switchover, an upgrade, a restart or a demotion.
     var isOpen: Bool {
         writesAsPrimary && leadership?.primary.openedAt != nil && !switchover.isClosed && !isHeldForUpgrade
             && !isClosedForRestart && !view.isDemoting
     }
 
-    /// Postgres was found running as the open primary of an earlier epoch. It keeps writing until the guard's
-    /// deadline while the agent resumes.
+    /// Whether Postgres was found running, and open to clients, as the primary of an earlier term. Postgres
+    /// keeps accepting writes until the guard's deadline, while the agent tries to resume the primary role in
+    /// a new term.
     var writesSinceBefore: Bool {
         guard let guardReport = fence.report, let epoch = guardReport.epoch, isPrimaryOnRecord,
             hasOpenLineage,
@@ -78,25 +93,31 @@ extension Node {
             && epoch >= lineage.epoch
     }
 
-    /// This agent or a previous one has let clients in on the current timeline.
+    /// Whether this agent, or an earlier run of it, has let clients connect to the primary on the current
+    /// timeline.
     var wasOpened: Bool {
         guard case .primary(let opened) = store.data.intent else { return false }
         return opened >= view.lineage?.epoch ?? .max
     }
 
-    /// The primary's slots, roles and settings follow the document. Clients may still have to wait for
-    /// synchronous standbys that only a membership change can bring.
+    /// Whether the primary's replication slots, roles and settings have been set from the cluster document.
+    /// This is also true on the leader of a standby cluster. Clients may still have to wait for synchronous
+    /// standbys, which may become available only through a change of membership.
     var isConfigured: Bool {
         headsStandbyCluster
             || writesAsPrimary && (postgres.applied?.isPrimary == true || leadership?.primary.openedAt != nil)
     }
 
-    /// This member changes the members, the voters and the rest of the document.
+    /// Whether this member is responsible for changing the members, the voters and the rest of the cluster
+    /// document. That is the job of the running primary, or of the leader of a standby cluster.
     var maintainsCluster: Bool { writesAsPrimary || headsStandbyCluster }
 
-    /// Nodes that may not know yet that the local Postgres died. They route new clients to it for one lease
-    /// after the last beacon. Empty outside the quorum modes, which alone promise that what was read
-    /// survives.
+    /// The reachable members that may not know yet that the local Postgres has died. Their proxies keep
+    /// routing new clients to this node for one lease after the last heartbeat that they received. After a
+    /// restart those clients could read commits that no standby has.
+    ///
+    /// The list is empty with asynchronous replication, which does not promise that data survives a failover
+    /// once it was read.
     var unwarnedProxies: [MemberID] {
         guard let leadership, let died = leadership.primary.diedAt,
             let round = leadership.primary.closingRound,
@@ -107,6 +128,8 @@ extension Node {
         }
     }
 
+    /// Returns the cluster document in which the last primary continues in the current term, without a
+    /// promotion.
     func documentWithEpoch() -> ClusterDocument {
         guard var document = document?.fulfillingOverride() else {
             fatalError(

@@ -1,5 +1,7 @@
 import Consensus
 
+/// The rules by which the Raft leader starts, configures and keeps its Postgres as the primary, or gives that
+/// role up.
 extension Rule {
     static let awaitCommit = Rule(
         name: "await-commit",
@@ -79,7 +81,8 @@ extension Rule {
         action: { node in
             let successor = node.restartCandidate?.name ?? "a standby"
             let reason = "the primary is still in crash recovery, and \(successor) can take over sooner"
-            // A start that finds Postgres dead would look for the cause in its settings.
+            // A start operation that is still running is cancelled instead. If Postgres were killed under it,
+            // the operation would look for the cause in the Postgres settings.
             return node.jobs.foreground == nil ? .kill(reason) : .cancelOrder(reason)
         })
 
@@ -156,14 +159,20 @@ extension Rule {
 }
 
 extension Node {
-    /// After this many starts in a row that do not open the primary, another member should lead.
+    /// The number of consecutive starts of Postgres that may fail to open the primary to clients. After that
+    /// many, another member should become the primary.
     static let restartLimit = 2
 
-    /// Only that justifies a forced checkpoint before the opening. During one the checkpointer reads no
-    /// settings, so commits would wait for a standby that has been dropped.
+    /// Whether the new primary may have to wait for a member that needs pg_rewind before it can accept
+    /// clients.
+    ///
+    /// Only that case justifies a forced checkpoint before clients are let in. The checkpointer does not
+    /// reload its settings during a checkpoint, so commits would keep waiting for a standby that has been
+    /// dropped from the synchronous set.
     fileprivate var isRewindAwaited: Bool {
         guard let document, let leadership else { return false }
-        // Another standby follows soon, or is dropped.
+        // The rewind is not needed yet if another synchronous standby is reachable. That standby will soon
+        // either stream from this primary or be dropped from the synchronous set.
         let opensWithoutRewind =
             document.leastAcknowledgements == 0 && now - leadership.startedAt < settings.syncDrop * 10
             && document.durability.target.members.contains {
@@ -179,8 +188,8 @@ extension Node {
             }
     }
 
-    /// Whether another member can take over at once with every acknowledged write. The local Postgres would
-    /// need crash recovery, which has no time bound.
+    /// Whether another member can take over at once and has every acknowledged write. A takeover is then
+    /// better than restarting the local Postgres, whose crash recovery has no time limit.
     fileprivate var canBeSucceeded: Bool {
         guard let document, document.durability.isQuorum, requests.restart?.phase != .stopOrdered,
             let successor = restartCandidate,
@@ -194,25 +203,29 @@ extension Node {
         }
     }
 
-    /// Crash recovery and the standbys' replay run side by side, and the first to finish takes the writes.
+    /// Whether the local primary is still in crash recovery while a standby is ready to take over. Crash
+    /// recovery and the standbys' replay run at the same time, and whichever finishes first serves as the
+    /// primary.
     fileprivate var isOutrunInRecovery: Bool {
         guard postgres.state == .starting, holdsPrimacy, armedEpoch == raft.term,
             let run = leadership?.primary,
             run.restarts > 0, !run.isStoppedForUpgrade, !isStopping, !hasMetLoop
         else { return false }
-        // A last primary that reopens gets the time of an ordinary start.
+        // If Postgres did not die in this term, the last primary is being started again after an election. It
+        // is not abandoned before its start operation has ended.
         let hasHadItsTurn =
             jobs.foreground.map { $0.order.kind == .startPrimary && run.diedAt != nil } ?? true
         return hasHadItsTurn && canBeSucceeded && restartCandidate.map(wasAskedInVain) == false
     }
 
-    /// Whether this primary should give up its role: its Postgres is not back, and another member may do
-    /// better.
+    /// Whether this member should give up the primary role, because its Postgres has not come back and
+    /// another member may do better.
     var mustLetGo: Bool {
         guard let run = leadership?.primary, jobs.foreground == nil else { return false }
         if run.isStoppedForUpgrade, run.restarts == 0 { return false }
         if run.diedAt != nil, !isAlive, !breaksLoop, canBeSucceeded { return true }
-        // In a crash loop Postgres is started after every crash, so only failed starts count.
+        // In a crash loop that a failover would not cure, Postgres is restarted after every crash, so only
+        // starts that fail count towards the limit.
         let attempts = breaksLoop ? jobs.failureCount(of: .startPrimary) : run.restarts
         guard attempts >= Node.restartLimit || postgres.report?.unusable != nil || startObstacle != nil else {
             return false

@@ -1,28 +1,33 @@
 import Consensus
 
-/// How the leader's Postgres has fared as primary in this term.
+/// The history of the Raft leader's Postgres as the primary during the current term: when it started to
+/// accept clients, when it died, and how often it was started.
 struct PrimaryRun: Sendable {
-    /// When Postgres began to take clients; nil before that, and again once it has died.
+    /// When Postgres began to accept clients. Nil before that, and nil again after Postgres has died.
     private(set) var openedAt: Instant?
-    /// When the first standby began to stream from this primary.
+    /// When the first standby began to stream from this primary; nil until then.
     private(set) var followedAt: Instant?
-    /// Starts of Postgres since it was last open.
+    /// The number of times that Postgres was started since it last began to accept clients.
     private(set) var restarts = 0
+    /// When Postgres last died in this term; nil if it has not died. The value is kept after a restart.
     private(set) var diedAt: Instant?
-    /// The round of heartbeats that told every member that Postgres has died.
+    /// The number of the Raft heartbeat round that announced the death of Postgres to the other members; nil
+    /// if there was no such announcement.
     private(set) var closingRound: UInt64?
-    /// When this primary was last seen to have the fault in `Health.primaryFault`.
+    /// When this primary was last seen to have the fault that is stored in `Health.primaryFault`; nil if it
+    /// has not had that fault in this term, or has recovered.
     private(set) var lastFaultAt: Instant?
-    /// The last checkpoint that was ordered in this term succeeded.
+    /// Whether the last checkpoint that the agent requested in this term succeeded.
     private(set) var isCheckpointed = false
-    /// Postgres ran on as primary from an earlier term.
+    /// Whether Postgres kept running as the primary from an earlier term into this one.
     private(set) var isResumed = false
-    /// Postgres was stopped for a major upgrade, and has not opened since.
+    /// Whether Postgres was stopped for a major upgrade and has not accepted clients since.
     private(set) var isStoppedForUpgrade = false
 
     mutating func resumed() { isResumed = true }
     mutating func starting() { restarts += 1 }
-    /// The start after an operator's restart does not count as a failed one.
+    /// Lowers `restarts` in advance, so that the start after an operator's restart does not count as a failed
+    /// start.
     mutating func stoppingForRestart() { restarts -= 1 }
     mutating func stoppingForUpgrade() { isStoppedForUpgrade = true }
     mutating func opened(at now: Instant) { (openedAt, restarts, isStoppedForUpgrade) = (now, 0, false) }

@@ -1,16 +1,21 @@
 import Consensus
 
-/// What the primary remembers of its synchronous standbys. It outlives a term.
+/// The state that the primary's agent keeps in memory about its synchronous standbys. The state is kept
+/// across Raft terms.
 struct SyncReplication: Sendable {
-    /// Since when too few synchronous standbys are connected for any commit to be acknowledged.
+    /// The time since which too few synchronous standbys have been connected for any commit to be
+    /// acknowledged; nil while there are enough.
     private(set) var shortOfStandbysSince: Instant?
+    /// The value that was last passed to `changed(to:)`; nil before the first call.
     private var announced: Durability?
 
     mutating func observe(isShortOfStandbys: Bool, at now: Instant) {
         shortOfStandbysSince = isShortOfStandbys ? shortOfStandbysSince ?? now : nil
     }
 
-    /// - Returns: the previous durability, when it is known and differs.
+    /// Stores `durability` as the latest known state of synchronous replication.
+    ///
+    /// - Returns: the previously stored state, or nil if there was none or it is the same.
     mutating func changed(to durability: Durability) -> Durability? {
         guard durability != announced else { return nil }
         defer { announced = durability }

@@ -1,5 +1,8 @@
 import Consensus
 
+/// The rules by which the primary changes the *synchronous set*, which consists of the primary and the
+/// standbys that its commits can wait for. A change first adds the new set beside the old one, and drops the
+/// old set once the new standbys have every acknowledged write.
 extension Rule {
     static let collapseDurability = Rule(
         name: "collapse-durability",
@@ -38,19 +41,22 @@ extension Rule {
         })
 }
 
-/// How the open primary maintains the synchronous set (protocol: Durability).
+/// Decides, on the running primary, which members belong in the synchronous set (protocol: Durability).
 extension Node {
-    /// The most lag with which a standby may join the synchronous set. Commits would wait for what it lacks.
+    /// The maximum lag, in bytes of WAL, with which a standby may join the synchronous set. Commits would
+    /// have to wait until a standby with more lag had caught up.
     static let readyLag: UInt64 = 16 << 20
 
-    /// Whether the document's durability binds a promotion, or is about to.
+    /// Whether this member is the running primary and has to maintain a synchronous set. That is the case in
+    /// every mode but `off`, including `auto`, which is about to become synchronous.
     var keepsSyncStandbys: Bool {
         guard writesAsPrimary, let durability = document?.durability else { return false }
         return durability.mode != .off
     }
 
-    /// Every session and walsender uses the document's synchronous set, and enough standbys of the set hold
-    /// all that was acknowledged before. Clients may then read that data, and the set may stand alone.
+    /// Whether the newest synchronous set protects all data on this primary. Every session and walsender must
+    /// use that set, and enough of its standbys must have all WAL that was written before the set took
+    /// effect. Only then may clients read that data, and only then may an older set be dropped.
     var isSecured: Bool {
         guard let securedAt = postgres.securedAt, let document, let wanted = view.asPrimary,
             postgres.applied?.isPrimary == true,
@@ -60,14 +66,16 @@ extension Node {
             >= document.durability.target.acknowledgements
     }
 
-    /// How many standbys of the set have flushed the WAL up to `lsn`.
+    /// Returns how many standbys of `syncSet` have flushed the WAL up to `lsn`.
     private func holders(of syncSet: Durability.SyncSet, from lsn: LSN) -> Int {
         syncSet.members.count { member in
             member != me && (progress(of: member)?.flushed).map { $0 >= lsn } ?? false
         }
     }
 
-    /// What a valid standby has acknowledged to this Postgres. Nothing else reports under its name.
+    /// Returns the WAL positions that `member` has confirmed to the local Postgres, or nil if the member is
+    /// not connected under its synchronous application name. Only a standby with valid data connects under
+    /// that name.
     func progress(of member: MemberID) -> StandbyProgress? {
         guard let name = document?.member(member)?.synchronousName else { return nil }
         return postgres.report?.standbys.first { $0.name == name }
@@ -75,17 +83,18 @@ extension Node {
 
     func isConnected(_ member: MemberID) -> Bool { progress(of: member)?.state == "streaming" }
 
-    /// Whether the member may be in the synchronous set, reachable or not: a silent member still has what it
-    /// acknowledged.
+    /// Whether `member` is allowed in the synchronous set. The member need not be reachable, because an
+    /// unreachable member still has the WAL that it acknowledged.
     func mayCount(_ member: MemberID, _ document: ClusterDocument) -> Bool {
         guard let record = document.member(member), record.kind == .data, !record.isLeaving else {
             return false
         }
         if member == me { return true }
-        // The target of a switchover counts despite `nosync`, as a primary does.
+        // The tag `nosync` is ignored for the target of a switchover, as it is for a primary.
         if record.tags.contains("nosync"), document.switchover?.target != member { return false }
         if view.hasCascades, wantedCascade(of: record, document) != nil { return false }
-        // The member lost its state, and is rejoining as a new instance.
+        // A member that is joining again as a new instance has lost its state directory, so it can't be
+        // relied on.
         if pendingJoins.contains(where: { $0.member.id == member && $0.member.instance != record.instance }) {
             return false
         }
@@ -94,15 +103,17 @@ extension Node {
         return report(of: member).map { $0.report.dataState == .valid } ?? true
     }
 
-    /// An operator wants synchronous standbys in this region. That is ignored while the leadership moves,
-    /// because the target region must be able to take over alone.
+    /// Whether an operator has asked for synchronous standbys in `region`. The request is ignored while a
+    /// switchover moves the primary to another region or lends a vote to its target, because the target's
+    /// region must be able to take over alone.
     private func isWantedFar(_ region: String, _ document: ClusterDocument) -> Bool {
         settings.synchronousRegions.contains(region) && document.wantedRegion == document.primaryRegion
             && document.loan == nil
     }
 
-    /// The region of the synchronous standbys. In a region move it is the target's region, as long as the
-    /// target is in the synchronous set or can join it.
+    /// Returns the region from which synchronous standbys are taken, which is normally the primary region.
+    /// During a switchover to another region it is the target's region, as long as the target is in the
+    /// synchronous set or can join the set.
     private func countingRegion(_ document: ClusterDocument) -> String {
         guard document.durability.isQuorum, let target = document.switchover?.target,
             isCaughtUp(target) || document.durability.target.members.contains(target) && !isDropDue
@@ -110,7 +121,9 @@ extension Node {
         return document.wantedRegion
     }
 
-    /// The boot wait holds back a member's votes, and has no bearing on what it acknowledges.
+    /// Whether `member` can be added to the synchronous set now. A member that is unfit to be primary is not
+    /// added, unless the only reason is its wait after a reboot. That wait delays the member's votes, and
+    /// does not affect the WAL that it acknowledges.
     private func isReady(_ member: MemberID, _ document: ClusterDocument) -> Bool {
         let isFit = report(of: member)?.report.unfitCode.map { $0 == .bootWait } ?? true
         return isFit && mayCount(member, document) && keepsUp(member)
@@ -120,6 +133,8 @@ extension Node {
         report(of: member)?.report.unfit == nil && keepsUp(member)
     }
 
+    /// Whether `member` streams from this primary with a lag of at most `readyLag`, and runs a Postgres
+    /// release that may be promoted under synchronous replication.
     func keepsUp(_ member: MemberID) -> Bool {
         guard isReachable(member), isConnected(member), let flushed = progress(of: member)?.flushed,
             let mine = postgres.report?.position, report(of: member)?.report.unfitForQuorum == nil
@@ -127,8 +142,9 @@ extension Node {
         return flushed.behind(mine.lsn) <= Node.readyLag
     }
 
-    /// The condition of mode `auto`: three members with valid data in the primary region, whether or not
-    /// their tags let them lead or be synchronous.
+    /// Whether the primary region has three members with valid data, which is the condition on which mode
+    /// `auto` changes to `quorum`. A member counts even if its tags forbid it to be the primary or a
+    /// synchronous standby.
     private func hasThreeValidMembers(_ document: ClusterDocument) -> Bool {
         document.members.count { member in
             member.kind == .data && !member.isLeaving && member.region == document.primaryRegion
@@ -136,7 +152,8 @@ extension Node {
         } >= 3
     }
 
-    /// The synchronous set that fits the members as they are now; nil when no change is due.
+    /// The synchronous set that suits the current state of the members; nil when the set should not be
+    /// changed now.
     var desiredDurability: Durability.SyncSet? {
         guard keepsSyncStandbys, let document, !document.durability.isJoint else { return nil }
         let durability = document.durability
@@ -155,19 +172,24 @@ extension Node {
         return syncSet == durability.current ? nil : syncSet
     }
 
-    /// Notes at each step whether enough synchronous standbys are connected for a commit to be acknowledged.
+    /// Records whether enough synchronous standbys are connected for a commit to be acknowledged. This is
+    /// called on every step of the node.
     mutating func watchSyncStandbys() {
         syncReplication.observe(isShortOfStandbys: isShortOfStandbys, at: now)
     }
 
     private var isShortOfStandbys: Bool {
-        // Without a majority no standby can be dropped, and they get their time when it is back.
+        // A shortage does not count while the renewal of the lease is overdue. No standby can be dropped from
+        // the set without a majority of the voters, and the standbys should get the full `sync_drop` time to
+        // reconnect once the majority is back.
         guard keepsSyncStandbys, !renewals.isOverdue(at: now), let syncSet = document?.durability.target
         else { return false }
         return syncSet.members.count { $0 != me && isConnected($0) } < syncSet.acknowledgements
     }
 
-    /// Commits have waited long enough for silent standbys, or too few standbys are left to end the wait.
+    /// Whether it is time to drop disconnected standbys from the synchronous set. Too few standbys must be
+    /// connected, and either commits have waited for `sync_drop`, or too few standbys were heard recently for
+    /// the wait to end.
     var isDropDue: Bool {
         guard let since = syncReplication.shortOfStandbysSince, let syncSet = document?.durability.target
         else {
@@ -185,8 +207,8 @@ extension Node {
 
     /// Whether the synchronous set must shrink to the primary alone.
     ///
-    /// Never while this member is not a voter: it could not be elected, and no other member could be
-    /// promoted.
+    /// That never happens while this member is not a voter. After a failure this member could not be elected,
+    /// and no other member could be promoted, so the cluster would have no primary.
     var mustCollapse: Bool {
         guard keepsSyncStandbys, let document, document.voters.current.contains(me),
             document.voters.next?.contains(me) ?? true
@@ -199,13 +221,15 @@ extension Node {
         return isAnyoneLost && desiredDurability?.members == [me]
     }
 
-    /// Only the open primary of the current term knows what it acknowledged. Once a switchover has closed it
-    /// to clients, the synchronous set no longer changes.
+    /// Whether this member may propose a change of the synchronous set now. Only the running primary of the
+    /// current term may do so, because only that primary knows which commits it has acknowledged. The set no
+    /// longer changes once a switchover has closed the primary to clients.
     var mayChangeDurability: Bool {
         writesAsPrimary && raft.canPropose && !switchover.isClosed
     }
 
-    /// Records an event whenever the guarantee for acknowledged writes changes.
+    /// On the Raft leader, records an event when the synchronous mode or the synchronous set has changed,
+    /// because that changes the guarantee for acknowledged writes.
     mutating func tellDurability() {
         guard isLeader, let durability = document?.durability,
             let last = syncReplication.changed(to: durability),
@@ -214,7 +238,8 @@ extension Node {
         else { return }
         let names = durability.current.members.filter { $0 != me }.map(\.name).joined(separator: ", ")
         if durability.current.acknowledgements == 0 {
-            // The leader that commits a rollback leaves all to the reserve.
+            // When a major upgrade is rolled back, the set's only member is the standby that kept the old
+            // data. The event must name that member, not the leader that committed the rollback.
             let alone = holdsOtherSystem ? durability.current.members.first ?? me : me
             record(.durability, .warning, withoutStandby(alone))
         } else {
@@ -227,6 +252,8 @@ extension Node {
         }
     }
 
+    /// Returns the message that says that `primary` has no synchronous standby, and what that means for
+    /// commits.
     private func withoutStandby(_ primary: MemberID) -> String {
         "no synchronous standby answers \(primary): "
             + (document?.leastAcknowledgements == 0
@@ -235,7 +262,8 @@ extension Node {
                 : "commits are blocked until enough synchronous standbys answer")
     }
 
-    /// The primary of a quorum mode has no synchronous standby.
+    /// The problem to report when the mode is `quorum` or `quorum_strict` but this primary has no synchronous
+    /// standby; nil otherwise.
     var durabilityProblem: Problem? {
         guard holdsPrimacy, let document, document.durability.isQuorum, document.source == nil,
             document.durability.current.acknowledgements == 0
@@ -252,7 +280,8 @@ extension Node {
                 || isReachable(member) && report(of: member)?.report.isProgressing == true
         }
         if isPlanned { return problem.routine(for: nil) }
-        // A standby that is restarted, or that follows a new primary, is back soon.
+        // A reachable standby is probably restarting or switching to a new primary, and will be back soon.
+        // The problem therefore counts as routine for the first 15 seconds.
         return others.contains(where: isReachable) ? problem.routine(for: .seconds(15)) : problem
     }
 }
