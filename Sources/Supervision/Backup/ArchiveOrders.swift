@@ -1,35 +1,43 @@
-/// One round of the primary's care for the WAL archive (protocol: Archive).
+/// The input for one archive round. In this periodic job, the primary archives the WAL that former primaries
+/// left unarchived, and checks the progress of Postgres' own archiver (protocol: Archive).
 public struct ArchivePlan: Hashable, Codable, Sendable {
-    /// The archive is known to be complete up to here. Nil when no member knows: then the round begins where
-    /// the local hold on WAL does, and without one at the oldest segment that is there.
+    /// The LSN up to which the archive is known to be complete; nil if no member knows.
+    ///
+    /// If it is nil, the round starts at the replication slot that retains unarchived WAL on this member.
+    /// Without that slot, the round starts at the oldest local WAL segment.
     public var from: LSN?
-    /// The members that may have a segment which this one lacks, because it was cloned or rewound since.
+    /// The other members from which a WAL segment can be fetched. This member may lack a segment if it was
+    /// cloned or rewound after the segment was written.
     public var siblings: [Upstream] = []
 }
 
+/// The result of one archive round, the periodic job in which the primary completes and checks the WAL
+/// archive.
 public struct ArchiveOutcome: Hashable, Codable, Sendable {
-    /// Along the primary's history, every segment that ends at or before this position is in the archive or
-    /// was reported as `missing`. So is the history file of every timeline that begins before it.
+    /// The LSN up to which the archive is complete. Every segment in the primary's timeline history that ends
+    /// at or before this LSN is in the archive or was reported in `missing`. The same holds for the history
+    /// file of every timeline that begins before this LSN.
     public var upTo: LSN
-    /// Another round has nothing to do until the primary has written up to here.
+    /// The LSN that the primary's WAL must reach before another round has any work to do.
     public var nextAt: LSN
-    /// Why WAL that is waiting does not reach the archive.
+    /// The reason why pending WAL is not reaching the archive; nil if archiving works.
     public var failure: String?
-    /// WAL of former primaries that no reachable member has. It is reported once, and passed over.
+    /// A description of unarchived WAL from former primaries that no reachable member has; nil if there is
+    /// none. Such a gap is reported once and then skipped.
     public var missing: String?
     public var lag: ArchiveLag?
 
     public init(upTo: LSN, nextAt: LSN) { (self.upTo, self.nextAt) = (upTo, nextAt) }
 }
 
-/// How far the archive is behind the primary. The keys are those of the status.
+/// How far the WAL archive is behind the primary. The coding keys appear in `matriarch status --json`.
 public struct ArchiveLag: Hashable, Codable, Sendable {
-    /// The complete segments that wait for the archiver.
+    /// The number of completed WAL segments that are waiting to be archived.
     public var segments: Int
-    /// For how long the oldest of them has waited.
+    /// How long the oldest unarchived segment has been waiting, in seconds.
     public var seconds: Int64
-    /// The loss of all members would cost the commits of at most so many seconds. Nil without an
-    /// `archive_timeout`, since a segment may then stay incomplete for any time.
+    /// The maximum number of seconds of commits that would be lost if all members were lost now. It is nil if
+    /// `archive_timeout` is off, because a segment can then stay incomplete, and so unarchived, indefinitely.
     public var rpoSeconds: Int64?
 
     private enum CodingKeys: String, CodingKey {
@@ -44,21 +52,26 @@ public struct ArchiveLag: Hashable, Codable, Sendable {
     }
 }
 
-/// What a member keeps of the WAL that the archive may lack.
+/// Says how much WAL a member must retain, by means of a replication slot, because the WAL may not be
+/// archived yet.
 public enum ArchiveHold: Hashable, Codable, Sendable {
-    /// Keep the WAL from here on; with nil, from wherever it is kept now.
+    /// The member retains WAL from the given LSN onwards. With nil, it keeps retaining WAL from the same
+    /// position as before.
     case keep(from: LSN?)
-    /// The primary does not archive.
+    /// The member retains no WAL for the archive, because the primary does not archive.
     case release
 }
 
-/// The primary's word on the archive: part of its beacon, and the key `archive` of the status.
+/// The primary's report on the state of the WAL archive. It is sent to the other members with the heartbeats,
+/// and appears under the key `archive` in the status.
 public struct ArchiveNews: Hashable, Codable, Sendable {
-    /// See `ArchiveOutcome.upTo`; nil before the first round.
+    /// The WAL position up to which the archive is complete (see `ArchiveOutcome.upTo`); nil until the
+    /// primary has first checked the archive.
     public var upTo: Position?
-    /// Why archiving has been failing for a while.
+    /// The reason why archiving is failing; nil if it works or has only just begun to fail.
     public var failure: String?
-    /// Nil before the first round, and from a primary of release 0.3.
+    /// How far the archive is behind the primary. It is nil until the primary has first checked the archive,
+    /// and if the primary runs release 0.3.
     public var lag: ArchiveLag?
 
     private enum CodingKeys: String, CodingKey {

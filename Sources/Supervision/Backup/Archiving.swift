@@ -1,33 +1,42 @@
 import Consensus
 
-/// What a member knows of the WAL archive (protocol: Archive).
+/// What this member knows about the state of the WAL archive (protocol: Archive).
+///
+/// The primary learns the state from archive rounds: periodic jobs that archive the WAL left by former
+/// primaries and check Postgres' archiver. The other members learn the state from the primary's beacon, which
+/// is sent with every heartbeat.
 struct Archiving: Sendable {
-    /// The least time between two rounds.
+    /// The interval between archive rounds while the primary is completing new WAL segments. It is the
+    /// shortest interval.
     static let hastyRound = Duration.seconds(1)
-    /// The time between two rounds while archiving fails, or no segment is completed.
+    /// The interval between archive rounds while archiving is failing.
     static let slowRound = Duration.seconds(5)
+    /// The interval between archive rounds while the primary completes no new WAL segment.
     static let idleRound = Duration.seconds(60)
-    /// A failure that ends sooner raises no alarm.
+    /// How long archiving must keep failing before the failure is reported and raises an alarm.
     static let timeout = Duration.seconds(10)
 
-    /// Whether the primary archives; nil until a primary has said.
+    /// Whether the primary archives WAL; nil until this member has learned that from a primary.
     private(set) var isOn: Bool?
-    /// The archive is complete up to here, as the last primary said. A failover may have cut the history
-    /// before this position.
+    /// The WAL position up to which the archive is complete, as last reported by a primary; nil if unknown.
+    /// After a failover, the new timeline may have forked off before this position.
     private(set) var upTo: Position?
-    /// The failure that has lasted for `timeout`.
+    /// The reason why archiving is failing; nil unless the failure has lasted for at least `timeout`.
     private(set) var failure: String?
     private var lag: ArchiveLag?
-    /// On the primary: its last round since Postgres started or was promoted.
+    /// On the primary: the time and result of the last archive round. It is nil if no round has finished
+    /// since Postgres was started or promoted.
     private(set) var lastRound: (at: Instant, nextAt: LSN, failingSince: Instant?)?
 
     var news: ArchiveNews? { isOn == true ? ArchiveNews(upTo: upTo, failure: failure, lag: lag) : nil }
 
-    /// On the primary: no round has succeeded since the last failure, or since it took the role.
+    /// On the primary: whether it is unconfirmed that archiving works. That is the case if the last archive
+    /// round failed, or if no round has finished since this member became the primary.
     var isInDoubt: Bool { isOn != false && (lastRound == nil || lastRound?.failingSince != nil) }
 
     mutating func heard(_ beacon: Beacon) {
-        // A primary that is not open yet may not know whether its Postgres archives.
+        // // A beacon without archive information means that archiving is off only if the primary already
+        // accepts clients. Before that, the primary's agent may not know yet whether Postgres archives.
         guard let news = beacon.archive else { return beacon.opened ? turnedOff() : () }
         (isOn, upTo, failure, lag) = (true, news.upTo ?? upTo, news.failure, news.lag)
     }
@@ -36,7 +45,8 @@ struct Archiving: Sendable {
 
     mutating func becomingPrimary() { (lastRound, failure, lag) = (nil, nil, nil) }
 
-    /// Timeline numbers of an earlier generation may stand for other WAL now.
+    /// Forgets the archive position after `matriarch quorum force` has started a new generation of the
+    /// cluster. A timeline number from the earlier generation may now refer to different WAL.
     mutating func generationChanged() { upTo = nil }
 
     private mutating func turnedOff() { (isOn, upTo, failure, lastRound, lag) = (false, nil, nil, nil, nil) }
@@ -71,7 +81,9 @@ extension Rule {
 }
 
 extension Node {
-    /// What a primary's report on the archive means for the history as it is now.
+    /// Converts an archive position reported by a primary into an LSN in the cluster's current timeline
+    /// history. A position on an abandoned branch is cut back to the fork. Returns nil if the timeline is
+    /// unknown.
     private func archived(by word: Position?) -> LSN? { word.flatMap { document?.historyHeld(by: $0) } }
 
     fileprivate var archivePlan: ArchivePlan {
@@ -80,15 +92,21 @@ extension Node {
         return ArchivePlan(from: archivedByAnyWord, siblings: siblings ?? [])
     }
 
-    /// This member's agent may have restarted since the last primary spoke, while others still know.
+    /// The highest LSN up to which the archive is known to be complete; nil if no member knows.
+    ///
+    /// Before the first archive round, the reports of the other members count too. This agent may have
+    /// restarted and forgotten the last primary's report, while the other agents still remember it.
     private var archivedByAnyWord: LSN? {
         let others = archiving.lastRound == nil ? peers.reports.map(\.report.archivedUpTo) : []
-        // After a demotion the WAL up to the next promotion was the other site's to archive, and is not held.
+        // // If this cluster was once demoted to a standby cluster, start no earlier than its own latest
+        // promotion. The other site had to archive the WAL before that point, and no member here retains that
+        // WAL.
         let own = document?.sourceSince == nil ? nil : document?.activeLineages.last { $0.epoch > 0 }
         return (([archiving.upTo] + others).map(archived(by:)) + [own?.switchLSN]).compactMap(\.self).max()
     }
 
-    /// On the primary: the archive may still lack WAL from before the segment in which its timeline began.
+    /// On the primary: whether the archive may still lack WAL from former primaries, that is, from before the
+    /// segment in which the current timeline began.
     var isFormerWALUnarchived: Bool {
         guard archiving.isOn == true, let fork = document?.activeLineages.first?.switchLSN else {
             return false
@@ -102,7 +120,9 @@ extension Node {
         return archiving.isOn.map { $0 ? .keep(from: archived(by: archiving.upTo)) : .release }
     }
 
-    /// A round that ends because the primary does has not failed.
+    /// Returns whether the job `id` is an archive round that was interrupted because the primary stopped
+    /// accepting clients or another Postgres operation began. An error from such a round is not an archiving
+    /// failure.
     func isArchiveRoundOvertaken(_ id: JobID) -> Bool {
         jobs.archive?.id == id && (!isOpen || jobs.foreground != nil)
     }
@@ -113,7 +133,8 @@ extension Node {
         else { return }
         archiving.roundEnded(round, on: timeline, at: now)
         alarms.hurry()
-        // A gap after a backup in the cluster's repository is a problem of its own, until the next backup.
+        // // If the cluster's repository has a backup, the gap is also reported as a separate problem until
+        // the next backup. This event then only needs to be a warning.
         let level: EventRecord.Level = document?.backupRecord?.newest == nil ? .alarm : .warning
         if let missing = round.missing { record(.archiveGap, level, missing) }
     }

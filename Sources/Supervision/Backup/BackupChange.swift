@@ -1,18 +1,23 @@
 import Consensus
 
-/// A change to what the document says of backups. Each may be asked for twice.
+/// A request to change the backup settings or backup results in the cluster document, which is the cluster's
+/// shared state. Every request is idempotent, so it is safe to send it twice.
 public enum BackupChange: Hashable, Codable, Sendable {
-    /// Nil turns backups off, and leaves the repository as it is.
+    /// Sets the backup policy. Nil turns backups off, and leaves the contents of the repository untouched.
     case policy(BackupPolicy?)
-    /// Nil ends the use of the second repository.
+    /// Sets the second backup repository. Nil makes the cluster stop using a second repository.
     case second(repository: BackupRepository?)
-    /// `repository` is the location that the result is about. A result about another one is refused.
+    /// Stores a summary of what the primary found in the repository at the location `repository`. The request
+    /// is refused if the cluster no longer uses that location.
     case found(BackupRecord, repository: String)
+    /// Stores the result of a restore test of the repository at the location `repository`. The request is
+    /// refused if the cluster no longer uses that location.
     case verified(BackupVerification, repository: String)
 }
 
 extension Node {
-    /// On the leader: proposes the change (protocol: Archive).
+    /// Validates a backup change on the Raft leader, and proposes the changed cluster document to the voters
+    /// (protocol: Archive).
     mutating func judgeBackup(_ change: BackupChange, _ document: ClusterDocument) -> CommandAnswer {
         if let answer = refusal(to: change, document) { return answer }
         let next = document.changing(change)
@@ -148,7 +153,8 @@ extension ClusterDocument {
 }
 
 extension String {
-    /// Cut to the size that the document and the beacon carry.
+    /// This string, truncated to at most `BackupRecord.mostTextBytes` bytes, so that it is small enough for
+    /// the cluster document and for heartbeat messages.
     var bounded: String {
         utf8.count <= BackupRecord.mostTextBytes
             ? self : String(decoding: utf8.prefix(BackupRecord.mostTextBytes - 6), as: UTF8.self) + "…"

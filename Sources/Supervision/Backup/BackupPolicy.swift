@@ -1,6 +1,7 @@
-/// Where and when the cluster is backed up (`matriarch backup configure`).
+/// Where and when the cluster is backed up, as set by `matriarch backup configure`.
 public struct BackupPolicy: Hashable, Codable, Sendable {
-    /// Every new document carries the policy.
+    /// The maximum size of a repository's settings, in bytes. The size is limited because the policy is part
+    /// of the cluster's shared state, which is sent to the members in full after every change.
     public static let mostBytes = 16 << 10
 
     public var repository: BackupRepository
@@ -11,9 +12,9 @@ public struct BackupPolicy: Hashable, Codable, Sendable {
     }
 }
 
-/// A repository of pgBackRest, with all that it takes to open it.
+/// A pgBackRest repository, with all the settings and credentials that are needed to access it.
 public struct BackupRepository: Hashable, Codable, Sendable {
-    /// A line of pgBackRest's settings file, such as `repo1-s3-region=eu-west-1`.
+    /// One option in pgBackRest's configuration file, such as `repo1-s3-region=eu-west-1`.
     public struct Option: Hashable, Codable, Sendable {
         public var name: String
         public var value: String
@@ -21,13 +22,15 @@ public struct BackupRepository: Hashable, Codable, Sendable {
         public init(_ name: String, _ value: String) { (self.name, self.value) = (name, value) }
     }
 
-    /// As the operator names it: an absolute path, or `s3://BUCKET/PREFIX`.
+    /// The repository's location as the operator gave it: an absolute path, or `s3://BUCKET/PREFIX`.
     public var location: String
     public var stanza: String
     public var options: [Option] = []
-    /// Keys and the passphrase. They are written to a file of mode 0600, and nowhere else.
+    /// The options that hold access keys and the encryption passphrase. They are passed to pgBackRest only in
+    /// a file with mode 0600.
     public var secrets: [Option] = []
-    /// The certificates (PEM) by which an S3 endpoint is verified; nil for the system's.
+    /// The CA certificates, in PEM format, that are used to verify an S3 endpoint; nil to use the system's CA
+    /// certificates.
     public var certificateAuthority: String?
 
     public init(location: String, stanza: String) { (self.location, self.stanza) = (location, stanza) }
@@ -38,12 +41,14 @@ public struct BackupRepository: Hashable, Codable, Sendable {
     }
 }
 
-/// Everybody may read this, so the keys are those of the status. An interval of 0 is never.
+/// How often backups and restore tests run, and how long backups are kept. An interval of 0 means never. The
+/// schedule contains no secrets, and appears with these coding keys in `matriarch status --json`.
 public struct BackupSchedule: Hashable, Codable, Sendable {
     public var fullSeconds: Int64 = 7 * 86400
     public var differentialSeconds: Int64 = 86400
     public var verifySeconds: Int64 = 7 * 86400
-    /// The minute of the day, in UTC, at which backups with an interval of whole days begin; nil for any.
+    /// The start time, in minutes after midnight UTC, for backups whose interval is a whole number of days;
+    /// nil if they may start at any time.
     public var minuteOfDay: Int?
     public var retentionDays = 14
     public var archiveTimeoutSeconds: Int64 = 60

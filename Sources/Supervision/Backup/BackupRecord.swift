@@ -1,6 +1,10 @@
-/// What the primary last found in the repository. The repository is the truth; the document carries this
-/// summary so that every member can show it. Times are seconds since 1970, and keys are those of the status.
+/// A summary of what the primary found when it last read a backup repository.
+///
+/// The repository itself is authoritative. The summary is kept in the cluster's shared state so that every
+/// member can display it. Times are in seconds since 1970, and the coding keys appear in `matriarch status
+/// --json`.
 public struct BackupRecord: Hashable, Codable, Sendable {
+    /// One completed backup: its pgBackRest label, and the time at which it ended.
     public struct Backup: Hashable, Codable, Sendable {
         public var label: String
         public var ended: Int64
@@ -8,26 +12,31 @@ public struct BackupRecord: Hashable, Codable, Sendable {
         public init(label: String, ended: Int64) { (self.label, self.ended) = (label, ended) }
     }
 
-    /// The limit of each text in a record or a verification.
+    /// The maximum length, in bytes, of each message in a `BackupRecord` or a `BackupVerification`.
     public static let mostTextBytes = 1000
 
     public var newest: Backup?
     public var newestFull: Backup?
-    /// The earliest time that can be restored.
+    /// The earliest point in time to which the cluster can be restored, in seconds since 1970; nil if there
+    /// is none.
     public var restorableFrom: Int64?
-    /// WAL that the archive lacks after the newest backup, so that no restore reaches the present.
+    /// A description of WAL that is missing from the archive after the newest backup; nil if none is missing.
+    /// With such a gap, no restore can reach the present.
     public var gap: String?
-    /// Why the last backup failed, or the repository can't be read.
+    /// The reason why the last backup failed or why the repository cannot be read; nil if there is no
+    /// failure.
     public var failure: String?
-    /// While `failure` is that of a backup: its type, so that the next primary takes it again.
+    /// The type of the backup that failed, such as full or differential; nil unless `failure` is about a
+    /// backup. It is stored so that a new primary retries that backup.
     public var failedType: String?
-    /// Which backup is older than the schedule allows.
+    /// A message that says which backup is older than the schedule allows; nil if no backup is overdue.
     public var overdue: String?
-    /// The newest backup has damaged pages.
+    /// A message that says that the newest backup contains damaged pages; nil if it contains none.
     public var damage: String?
-    /// The labels of the backups whose files a restore test has found missing or damaged, oldest first.
+    /// The labels of the backups in which a restore test found missing or damaged files, the oldest first.
     public var broken: [String]?
-    /// The timelines that copies of the cluster have archived. No promotion takes their numbers.
+    /// The timelines that copies of this cluster, such as restored backups, have archived into the
+    /// repository. A promotion in this cluster skips these timeline numbers.
     public var foreignTimelines: [Timeline]?
 
     private enum CodingKeys: String, CodingKey {
@@ -45,7 +54,8 @@ public struct BackupRecord: Hashable, Codable, Sendable {
 
     public init() {}
 
-    /// Why the newest backup would not restore, although the repository lists it.
+    /// A message that says that a restore test found the newest backup broken, although the repository lists
+    /// that backup; nil otherwise.
     var breakage: String? {
         newest.flatMap { broken?.contains($0.label) == true ? Self.text(ofBroken: $0.label) : nil }
     }
@@ -54,7 +64,9 @@ public struct BackupRecord: Hashable, Codable, Sendable {
         "files of backup \(label) were missing or damaged in a restore test"
     }
 
-    /// How many foreign timelines a record names, and how many numbers a promotion skips for them.
+    /// Limits for `foreignTimelines`. `mostForeign` is the maximum number of timelines in that list.
+    /// `longestSkip` is the maximum number of timeline numbers that a promotion skips to avoid those
+    /// timelines.
     public static let (mostForeign, longestSkip) = (32, Timeline(1000))
 
     public static func text(ofForeign timelines: [Timeline]) -> String {
@@ -65,18 +77,19 @@ public struct BackupRecord: Hashable, Codable, Sendable {
     }
 }
 
-/// The last restore test (`matriarch backup verify`).
+/// The result of the last restore test (`matriarch backup verify`).
 public struct BackupVerification: Hashable, Codable, Sendable {
-    /// When the test ended, in seconds since 1970.
+    /// The time at which the test ended, in seconds since 1970.
     public var ended: Int64
     public var member: String
     /// The label of the backup that was restored.
     public var backup: String?
-    /// The position that replay had to reach.
+    /// The LSN that WAL replay had to reach for the test to pass.
     public var target: LSN?
-    /// Nil when replay reached it.
+    /// The reason why the test failed; nil if the backup was restored and WAL replay reached `target`.
     public var failure: String?
-    /// The backup whose files were missing or damaged, if that is the failure.
+    /// The label of the backup whose files were missing or damaged; nil unless the test failed for that
+    /// reason.
     public var broken: String?
 
     public init(ended: Int64, member: String, backup: String?, target: LSN?, failure: String?) {
@@ -85,11 +98,12 @@ public struct BackupVerification: Hashable, Codable, Sendable {
     }
 }
 
-/// What everybody may know of the backups: the key `backup` of the status.
+/// The state of one backup repository, without any credentials. It appears under the key `backup` in
+/// `matriarch status --json`.
 public struct BackupStatus: Hashable, Codable, Sendable {
     public var repository: String
     public var schedule: BackupSchedule
-    /// Nil until the primary has read the repository.
+    /// A summary of the repository's contents; nil until the primary has read the repository.
     public var record: BackupRecord?
     public var verification: BackupVerification?
 

@@ -1,21 +1,24 @@
-/// Which of the cluster's two repositories is meant.
+/// Identifies one of a cluster's backup repositories. A cluster can have up to two.
 public enum RepositoryRank: String, Hashable, Codable, CaseIterable, Sendable {
     case first = "first"
     case second = "second"
 }
 
-/// One repository, with what was found there.
+/// The state of one backup repository: its settings, a summary of its contents, and the result of its last
+/// restore test.
 public struct Backups: Hashable, Codable, Sendable {
     public var policy: BackupPolicy
     public var record: BackupRecord?
     public var verification: BackupVerification?
 
-    /// The primary knows of nothing that keeps a restore from reaching the present.
+    /// Whether the repository can restore the cluster up to the present, as far as the primary knows. That
+    /// requires a newest backup that is not known to be broken, and no gap in the WAL after that backup.
     var isRestorable: Bool { record?.newest != nil && record?.gap == nil && record?.breakage == nil }
 }
 
 extension ClusterDocument {
-    /// Nil while the cluster has no such repository. Both have the schedule of the first.
+    /// Returns the state of the first or second backup repository, or nil if that repository is not
+    /// configured. Both repositories use the schedule of the first.
     public func backups(_ rank: RepositoryRank) -> Backups? {
         guard let backup else { return nil }
         if rank == .first {
@@ -32,7 +35,8 @@ extension ClusterDocument {
         repositories.first { backups($0)?.policy.repository.location == location }
     }
 
-    /// The repository to restore from: the first, unless the second is in better order.
+    /// The repository to restore from. This is the first repository, unless the second is in a better state:
+    /// only the second is restorable, or both are but only the first reports a failure.
     public var soundestRepository: RepositoryRank {
         func grade(_ rank: RepositoryRank) -> Int {
             guard let backups = backups(rank), backups.isRestorable else { return 0 }

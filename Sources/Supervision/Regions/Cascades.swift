@@ -1,10 +1,12 @@
 import Consensus
 
-/// A standby that streams from the one that its tag `replicatefrom` names (protocol: Relays).
+/// Records that the standby `member` streams WAL from the standby `source` instead of from the primary, as
+/// requested by the member's `replicatefrom` tag (protocol: Relays).
 struct Cascade: Hashable, Codable, Sendable {
     var member: MemberID
     var source: MemberID
-    /// A promotion voids the cascade, also under a leader of an older version that does not know it.
+    /// The primary's timeline when the cascade was set up. The cascade applies only on this timeline, so a
+    /// promotion ends it even if the new leader runs an older release that does not know about cascades.
     var timeline: Timeline
 }
 
@@ -21,10 +23,12 @@ extension Rule {
 }
 
 extension Node {
-    /// After a cascade has ended the next one waits this long, so that a source that flaps is left alone.
+    /// The minimum time between a change of the cascades and the start of a new cascade. The delay keeps a
+    /// standby from switching back and forth when its source fails repeatedly.
     package static let cascadeRest = Duration.seconds(10)
 
-    /// Notes at each step which members receive nothing from their source.
+    /// Records which cascaded standbys are receiving no WAL from their source. The primary calls this at
+    /// every step of its decision loop.
     mutating func watchCascades() {
         guard view.hasCascades, isConfigured, let document, let end = postgres.report?.position?.lsn
         else { return }
@@ -34,8 +38,9 @@ extension Node {
         leadership?.cascades.look(atStarving: starving, now: now)
     }
 
-    /// The cascade that the member's tag asks for, if it is possible now. The tag gives way to durability: a
-    /// standby that commits need stays with the primary.
+    /// Returns the cascade that the member's `replicatefrom` tag asks for, or nil if that cascade is not
+    /// possible now. Durability takes priority over the tag: a standby that is needed for synchronous commits
+    /// keeps streaming from the primary.
     func wantedCascade(of member: Member, _ document: ClusterDocument) -> Cascade? {
         guard let source = document.taggedSource(of: member), let primary = document.primary,
             document.taggedSource(of: source) == nil, !document.relays.contains(member.id),
@@ -49,7 +54,7 @@ extension Node {
         return Cascade(member: member.id, source: source.id, timeline: primary.timeline)
     }
 
-    /// Whether the member has valid data and receives WAL through its cascade.
+    /// Returns whether `member` is a cascaded standby that is reachable, has valid data and is streaming.
     func streamsByCascade(_ member: MemberID) -> Bool {
         guard document?.cascades.contains(where: { $0.member == member }) == true, isReachable(member),
             let heard = report(of: member)?.report
@@ -57,7 +62,8 @@ extension Node {
         return heard.dataState == .valid && heard.streaming
     }
 
-    /// The next change, one member at a time.
+    /// The list of cascades after the next change, with a message for the event log; nil if no change is due.
+    /// Each change adds or removes one cascade.
     fileprivate var nextCascades: (cascades: [Cascade], text: String)? {
         guard view.hasCascades, isClusterSettled, let document else { return nil }
         let wanted = document.members.compactMap { wantedCascade(of: $0, document) }
@@ -79,7 +85,8 @@ extension Node {
 }
 
 extension ClusterDocument {
-    /// The standby that the member's tag names; nil without a tag, and when it names no other standby.
+    /// Returns the standby named in the `replicatefrom` tag of `member`. Returns nil if the member is not a
+    /// standby, has no such tag, or the tag does not name another standby.
     func taggedSource(of member: Member) -> Member? {
         guard member.kind == .data, member.id != primary?.member, let name = member.replicatesFrom,
             let source = members.first(where: { $0.id.name == name }), source.kind == .data,
@@ -88,7 +95,8 @@ extension ClusterDocument {
         return source
     }
 
-    /// The cascades that are in force.
+    /// The recorded cascades that apply now. A cascade does not apply if it is from another timeline, if its
+    /// member is the target of a switchover, or while the primary is moving to another region.
     var activeCascades: [Cascade] {
         cascades.filter { $0.timeline == primary?.timeline && $0.member != switchover?.target && !isMoving }
     }

@@ -1,9 +1,11 @@
 import Consensus
 
-/// Checks and plans a move of the leadership to another region.
+/// Validates and plans a region move: a switchover that moves the primary and all Raft votes to another
+/// region.
 extension Node {
-    /// A region move that another primary, or this one in an earlier term, left unfinished; nil once this
-    /// leader has tried it.
+    /// The request to continue a region move that was left unfinished by another primary, or by this primary
+    /// in an earlier term. It is nil if there is no such move, if this leader has already tried it, or while
+    /// the cluster is paused or this node is stopping.
     var inheritedMove: SwitchoverIntent? {
         guard !switchover.hasTriedIntent, !isPaused, !isStopping,
             let move = document?.unfinishedMove(under: me)
@@ -11,8 +13,8 @@ extension Node {
         return SwitchoverIntent(target: move.target, from: me, term: raft.term, reason: move.reason)
     }
 
-    /// Why the leadership cannot move to `region`; nil when it can. A named `target` counts as a synchronous
-    /// member even if it is tagged `nosync`.
+    /// Returns the answer that rejects a move of the primary to `region`, or nil if the move is possible. An
+    /// explicitly named `target` counts as a possible synchronous standby even if it is tagged `nosync`.
     func refusalToMove(to region: String, target: MemberID?, _ document: ClusterDocument) -> CommandAnswer? {
         let there = document.members.filter { $0.region == region }
         if there.isEmpty {
@@ -39,8 +41,9 @@ extension Node {
         return (syncMembers + coming) / 2 < least ? .refused(reason) : .tryAgain(reason)
     }
 
-    /// While the voters are joint, renewing the lease needs the other region, so it must outlast the round
-    /// trip.
+    /// Returns an error message if the network round trip to `region` is too slow for the lease duration, and
+    /// nil otherwise. During the move, each lease renewal needs a majority of the voters in both regions.
+    /// With too slow a round trip, the lease could expire and stop the primary.
     private func tooFar(_ members: [MemberID], _ region: String) -> String? {
         let budget = raft.timings.roundTripBudget
         guard let way = members.compactMap(raft.roundTrip).min(), way > budget else { return nil }
@@ -49,7 +52,8 @@ extension Node {
             + "\(budget.milliseconds) ms: set a longer lease_duration first"
     }
 
-    /// The lines of a dry run about the votes.
+    /// Returns the lines that a dry run of a region move prints: who the new voters will be, and warnings if
+    /// the new region has too few members.
     func moveSteps(_ target: MemberID, _ document: ClusterDocument) -> [AnswerLine] {
         guard let voters = electorate(around: target, in: document),
             let region = document.member(target)?.region
@@ -72,7 +76,8 @@ extension Node {
         return lines
     }
 
-    /// Whether `target` would have a synchronous standby once it leads.
+    /// Returns whether `region` has another member that could be a synchronous standby once `target` is the
+    /// primary.
     private func hasSyncStandby(beside target: MemberID, in region: String, _ document: ClusterDocument)
         -> Bool
     {
@@ -82,7 +87,9 @@ extension Node {
         }
     }
 
-    /// The largest odd set of possible voters in the region of `target` that includes `target`.
+    /// Returns the voters that the cluster will have after a move to the region of `target`. They are the
+    /// largest odd-sized set of that region's eligible members that includes `target`. Returns nil if
+    /// `target` is not a member.
     func electorate(around target: MemberID, in document: ClusterDocument) -> [MemberID]? {
         guard let region = document.member(target)?.region else { return nil }
         var there = document
@@ -92,38 +99,49 @@ extension Node {
     }
 }
 
-/// A region move is a switchover whose target is in another region. All votes move, not just one, and the
-/// synchronous set moves there first (protocol: Region move).
+/// Derives the state of a region move from the cluster's shared state.
+///
+/// A region move is a switchover whose target is in another region. First the standbys of that region become
+/// the synchronous standbys, and then all Raft votes move to that region (protocol: Region move).
 extension ClusterDocument {
-    /// Where leaders are wanted: in the region of a switchover's target, else in the primary region.
+    /// The region in which the primary should run: the region of the target during a switchover, and
+    /// otherwise the primary region.
     var wantedRegion: String { switchover.flatMap { member($0.target)?.region } ?? primaryRegion }
 
-    /// The leadership is moving to another region. Still true once the votes have arrived there.
+    /// Whether a region move is in progress. The value stays true after the votes have moved to the new
+    /// region, until the move is finished.
     var isMoving: Bool { wantedRegion != primaryRegion || loan?.region != nil }
 
-    /// Whether the region of `target` could take over alone. With `synchronous_regions` the target is
-    /// synchronous before the standbys of the old region have left the set.
+    /// Returns whether `target` is a synchronous standby and all synchronous standbys are in its region, so
+    /// that this region could take over without the old one.
+    ///
+    /// Checking `target` alone is not enough. With the setting `synchronous_regions`, it can be synchronous
+    /// while standbys of the old region still are too.
     func hasSyncSetMoved(to target: MemberID, from primary: MemberID) -> Bool {
         canCount(target)
             && durability.current.members.allSatisfy { $0 == primary || member($0)?.region == wantedRegion }
     }
 
-    /// The switchover, if its target is outside the region of `primary`. A move outlives the primary that
-    /// began it, and `primary` continues it.
+    /// Returns the pending switchover if its target is in a different region than `primary`, and nil
+    /// otherwise. A region move survives the loss of the primary that started it, and the new primary
+    /// continues the move.
     func unfinishedMove(under primary: MemberID) -> SwitchoverIntent? {
         guard let switchover, let there = member(switchover.target)?.region else { return nil }
         return there == member(primary)?.region ? nil : switchover
     }
 
-    /// The target keeps a lent vote once it is primary. In a region move the votes are kept once the primary
-    /// is outside the former region.
+    /// Whether the votes that were moved for a switchover (`loan`) stay where they are instead of being moved
+    /// back. In an ordinary switchover they stay once the target is the primary. In a region move they stay
+    /// once the primary is outside the former region.
     var isLoanKept: Bool {
         guard let loan, let primary = primary?.member else { return false }
         guard let region = loan.region else { return primary == loan.target }
         return member(primary).map { $0.region != region } ?? false
     }
 
-    /// Ends a joint voter set with `voters` alone in force. The primary region follows the voters.
+    /// Returns a copy of this document in which a change of the voters (Raft joint consensus) is complete,
+    /// and `voters` are the only voters. In a region move, the primary region becomes the region of those
+    /// voters.
     func concluding(_ voters: [MemberID]) -> ClusterDocument {
         var next = self
         next.voters = Voters(voters)

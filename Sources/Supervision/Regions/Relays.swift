@@ -1,8 +1,10 @@
 import Consensus
 
+/// A region that has a relay or could use one. A relay is a cascading standby: it streams WAL from the
+/// primary and forwards that WAL to the other standbys in its region.
 struct RelayRegion: Sendable {
     let name: String
-    /// Empty where no relay is needed.
+    /// The standbys of the region, any of which could be its relay; empty if the region needs no relay.
     let candidates: [MemberID]
     let relay: MemberID?
 }
@@ -20,13 +22,15 @@ extension Rule {
 }
 
 extension Node {
-    /// The pause between two changes, and after a promotion. A member that was just told to stream from the
-    /// primary shows in this time how well it keeps up.
+    /// The minimum time before the relays are changed after a previous change or a promotion. During this
+    /// time, a standby that has just begun to stream from the primary shows how well it keeps up.
     private static let relayRest = Duration.seconds(10)
-    /// How long a relay may be gone, and how far it may be behind.
+    /// How long a relay may be disconnected (`gone`), and how long it may lag (`behind`), before its region
+    /// stops using it.
     private static let relayTimeout = (gone: Duration.seconds(5), behind: Duration.seconds(30))
 
-    /// Notes at each step how far each relay is, and which members receive nothing from theirs.
+    /// Records how much WAL each relay has flushed, and which standbys are receiving no WAL from their relay.
+    /// The primary calls this at every step of its decision loop.
     mutating func watchRelays() {
         guard !view.relayRegions.isEmpty, isConfigured, !view.followsSource, let document,
             let end = postgres.report?.position?.lsn
@@ -39,17 +43,20 @@ extension Node {
         leadership?.relays.look(atStarving: starving, now: now)
     }
 
-    /// During a region move, standbys that streamed from a relay may still be reconnecting to the primary.
-    /// Each does so once it knows the intent and has heard that the primary's WAL is no shorter than its own.
+    /// Whether a move of the primary to another region began so recently that the standbys there may still be
+    /// switching from their relay to the primary. A standby switches once it has learned of the move and has
+    /// heard that the primary has at least as much WAL as the standby.
     var isRegionReconnecting: Bool {
         guard let run = switchover.run, let document, document.isMoving else { return false }
-        // A promotion clears the relays, so all standbys are only just connecting.
+        // // A promotion removes all relays, so after a promotion every standby is still connecting to the
+        // new primary.
         let isPromoted = leadership?.promotion.promoted != nil
         guard isPromoted || document.relay(in: document.wantedRegion) != nil else { return false }
         return now - run.startedAt <= .seconds(5) + raft.timings.heartbeat * 6
     }
 
-    /// A standby in the target region that has not reconnected yet, and so could not vote.
+    /// A standby in the target region of a region move that has not reconnected to the primary yet, and so
+    /// cannot become a voter yet; nil if there is none.
     var reconnectingMember: MemberID? {
         guard isRegionReconnecting, let document else { return nil }
         return document.members.first { member in
@@ -60,8 +67,9 @@ extension Node {
         }?.id
     }
 
-    /// Healthy standbys that should stream from a relay and receive nothing. A standby with much to replay is
-    /// left out: Postgres asks for more WAL only after replaying what it has.
+    /// The healthy standbys that should be streaming from a relay but are receiving no WAL. A standby with a
+    /// large replay backlog is not included, because Postgres requests more WAL only after it has replayed
+    /// the WAL that it has.
     private var starvingMembers: [(member: MemberID, region: String)] {
         view.relayRegions.flatMap { region -> [(member: MemberID, region: String)] in
             guard let relay = region.relay else { return [] }
@@ -75,8 +83,11 @@ extension Node {
             && heard.isReplayHeld != true && heard.unreplayed < Node.readyLag
     }
 
-    /// The next change, one region at a time. A relay is chosen among the standbys that stream from the
-    /// primary, so two standbys never stream from each other.
+    /// The list of relays after the next change, with a message for the event log; nil if no change is due.
+    /// Each change affects one region.
+    ///
+    /// A relay is always chosen from the standbys that stream directly from the primary. This prevents two
+    /// standbys from streaming from each other.
     fileprivate var nextRelays: (relays: [MemberID], text: String)? {
         guard !view.relayRegions.isEmpty, isClusterSettled, let document, let watch = leadership?.relays,
             let changedAt = watch.changedAt, now - changedAt >= Node.relayRest
@@ -110,7 +121,9 @@ extension Node {
         return delay >= Node.relayTimeout.behind ? "\(relay) is \(delay.milliseconds / 1000) s behind" : nil
     }
 
-    /// The freshest member; nil while the region has no second valid standby to serve.
+    /// Chooses a relay from `members`: the standby connected to the primary that has flushed the most WAL.
+    /// Returns nil if no standby qualifies, or if fewer than two have valid data, so that a relay would serve
+    /// nobody.
     private func relayToBe(among members: [MemberID]) -> MemberID? {
         let valid = members.filter { isReachable($0) && report(of: $0)?.report.dataState == .valid }
         guard valid.count > 1 else { return nil }
@@ -122,12 +135,15 @@ extension Node {
     private func isThere(_ member: MemberID) -> Bool { isReachable(member) && isConnected(member) }
 }
 
-/// WAL is sent to another region once: one standby there, the relay, streams from the primary, and the others
-/// cascade from the relay (protocol: Relays).
+/// Determines which member each standby streams from.
+///
+/// WAL is sent to a remote region only once. One standby in that region, the relay, streams from the primary,
+/// and the other standbys there stream from the relay (protocol: Relays).
 extension ClusterDocument {
-    /// The relay that `member` streams from; nil when it streams from the primary.
+    /// Returns the standby that `member` should stream from, or nil if it should stream from the primary.
     ///
-    /// A current or future synchronous standby streams from the primary, because only there is it counted.
+    /// A member that is or is becoming a synchronous standby always streams from the primary, because
+    /// Postgres counts commit acknowledgements only from directly connected standbys.
     func relay(for member: Member) -> Member? {
         if durability.syncSets.contains(where: { $0.members.contains(member.id) }) { return nil }
         let cascades = activeCascades
@@ -142,13 +158,14 @@ extension ClusterDocument {
         relays.lazy.compactMap(self.member).first { $0.region == region }
     }
 
-    /// In a region that has or is getting the leadership, every standby must stream from the primary.
+    /// Returns whether `region` may use a relay. In a region that contains the primary, or to which the
+    /// primary is moving, every standby must stream directly from the primary.
     private func isServedByRelay(_ region: String) -> Bool {
         region != primaryRegion && region != wantedRegion
             && region != primary.flatMap { member($0.member)?.region }
     }
 
-    /// The regions that have a relay or could do with one, sorted.
+    /// The regions that have a relay or could use one, sorted by name.
     var relayRegions: [RelayRegion] {
         Set(members.map(\.region)).sorted().compactMap { region in
             let data = members.filter { $0.region == region && $0.kind == .data && !$0.isLeaving }

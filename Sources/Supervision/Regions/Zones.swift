@@ -1,29 +1,33 @@
 import Consensus
 
-// Voters and synchronous standbys are spread over the zones (protocol: Zones).
+// // This file spreads the voters and the synchronous standbys over zones, so that the cluster survives the
+// loss of one zone. A zone is a group of members that can fail together, such as a rack (protocol: Zones).
 
 extension Member {
-    /// The members of a region that have no zone count as one.
+    /// Returns whether this member and `other` are in the same zone. All members of a region that have no
+    /// zone configured count as being in one zone.
     func sharesZone(with other: Member) -> Bool { zone == other.zone && region == other.region }
 }
 
 extension ClusterDocument {
     var hasZones: Bool { members.contains { $0.zone != nil } }
 
-    /// How many of these are in the member's zone.
+    /// Returns how many of the members in `ids` are in the same zone as the member `id`.
     private func count(of ids: [MemberID], inZoneOf id: MemberID) -> Int {
         guard let one = member(id) else { return 0 }
         return ids.count { member($0)?.sharesZone(with: one) == true }
     }
 
-    /// Whether a majority of these voters is left after the loss of any one zone.
+    /// Returns whether a majority of `voters` would remain after the loss of any one zone.
     func isSpread(_ voters: [MemberID]) -> Bool {
         voters.allSatisfy { count(of: voters, inZoneOf: $0) * 2 < voters.count }
     }
 
-    /// The largest odd set of the pool that bears the loss of any zone; nil when there is none.
+    /// Chooses from `pool` the largest odd-sized set of voters that survives the loss of any one zone. A
+    /// majority must remain, and so must a member that may become primary. Returns nil if there is no such
+    /// set.
     ///
-    /// - Parameter pool: the most wanted first.
+    /// - Parameter pool: The possible voters, the most preferred first.
     fileprivate func spreadVoters(among pool: [MemberID]) -> [MemberID]? {
         for size in stride(from: (pool.count - 1) | 1, through: 3, by: -2) {
             var chosen: [MemberID] = []
@@ -39,13 +43,16 @@ extension ClusterDocument {
         return nil
     }
 
-    /// Whether a commit could be acknowledged within the primary's zone, though the set reaches another.
+    /// Returns whether the standbys in the primary's zone could acknowledge a commit on their own, although
+    /// `syncMembers` includes a standby in another zone. Such a commit could be lost together with the
+    /// primary's zone.
     fileprivate func isLopsided(_ syncMembers: [MemberID], towards primary: MemberID) -> Bool {
         let near = count(of: syncMembers, inZoneOf: primary)
         return near < syncMembers.count && near > syncSet(of: syncMembers).acknowledgements
     }
 
-    /// Whether the standby is not synchronous only because the primary's zone has enough that are.
+    /// Returns whether `standby` is left out of the synchronous standbys only because the primary's zone
+    /// already has enough of them.
     func isSpareInZone(_ standby: Member) -> Bool {
         guard hasZones, durability.isQuorum, let primary = primary.flatMap({ member($0.member) }),
             standby.sharesZone(with: primary), !standby.neverLeads, !standby.tags.contains("nosync"),
@@ -56,7 +63,8 @@ extension ClusterDocument {
 }
 
 extension Node {
-    /// The voters that bear the loss of any zone; nil when the members allow none.
+    /// Returns a set of voters that survives the loss of any one zone and of which a majority is reachable.
+    /// Returns nil if the cluster has no zones, or if its members allow no such set.
     func spreadVoters(in document: ClusterDocument, leader: MemberID) -> [MemberID]? {
         guard view.hasZones else { return nil }
         let current = document.voters.current
@@ -69,8 +77,11 @@ extension Node {
         return document.spreadVoters(among: pool).flatMap { Voters($0).isMajority(isReachable) ? $0 : nil }
     }
 
-    /// The members without so many standbys of this zone that each commit needs one of another. All stay
-    /// while the rest could not acknowledge.
+    /// Chooses the synchronous standbys from `members` so that every commit needs an acknowledgement from
+    /// outside this primary's zone. To do so, it leaves out as many standbys of this zone as necessary.
+    ///
+    /// If too few of the remaining standbys keep up to acknowledge commits, `members` is returned unchanged,
+    /// so that commits do not block.
     func spreadSyncMembers(_ members: [MemberID], _ document: ClusterDocument) -> [MemberID] {
         guard view.hasZones, let mine = myRecord, document.isLopsided(members, towards: me) else {
             return members

@@ -1,8 +1,10 @@
 import Consensus
 
-/// What this node has announced last, so that it announces each change once.
+/// Remembers what this node last announced to other members, to its proxy and in the event log, so that each
+/// change is announced only once.
 struct Announcer: Sendable {
-    /// The facts that the leader decides by. A change is sent without waiting for the next heartbeat.
+    /// The parts of a member's report on which the Raft leader bases its decisions. When one of them changes,
+    /// the member sends its report at once instead of waiting for the next heartbeat.
     struct News: Hashable {
         var state: MemberState
         var role: MemberRole
@@ -10,10 +12,10 @@ struct Announcer: Sendable {
         var dataState: DataState
         var unfit: String?
         var leader: MemberID
-        /// Only while the disk is filling.
+        /// How full the member's disk is, in per cent; nil unless the disk is running out of space.
         var diskPercent: Int?
         var upgrade: UpgradeProgress?
-        /// Only while the primary stops for an upgrade.
+        /// The member's WAL position; nil except in the phase of a major upgrade in which the primary stops.
         var position: Position?
         var notReady: [ReadinessFault]
         var isProven: Bool
@@ -24,13 +26,18 @@ struct Announcer: Sendable {
     private var route: Route?
     private var news: News?
     private var promotionObstacle: String?
+    /// The last beacon that this node built, and when. A beacon is the Raft leader's announcement of the
+    /// primary's state, which is sent with every heartbeat.
     private var beacon: (content: Beacon, madeAt: Instant)?
-    /// On the leader: when each member is sent the roster next.
+    /// On the Raft leader: the earliest time at which each member is sent `roster` again.
     private var rosterDue: [MemberID: Instant] = [:]
-    /// Built once per round of heartbeats. Otherwise the cost would be quadratic in the number of members.
+    /// The latest reports of all members, which the Raft leader attaches to heartbeats; nil until needed.
+    ///
+    /// The list is built once per round of heartbeats. Building it for each recipient would take time
+    /// quadratic in the number of members.
     private(set) var roster: [RosterLine]?
 
-    // Each `changed` remembers the value, and returns whether it differs from the one before.
+    // // Each `changed` method stores the new value, and returns whether it differs from the previous value.
 
     mutating func changed(route new: Route) -> Bool { Self.replace(&route, by: new) }
     mutating func changed(news new: News) -> Bool { Self.replace(&news, by: new) }
@@ -44,7 +51,8 @@ struct Announcer: Sendable {
         return true
     }
 
-    /// Gives the beacon its sequence. Equal beacons of one instant are one message to several members.
+    /// Returns the beacon `content` with its sequence number set. An identical beacon built at the same
+    /// instant gets the same number, because it is one announcement that is sent to several members.
     mutating func numbered(_ content: Beacon, at now: Instant) -> Beacon {
         var next = content
         next.sequence = beacon?.content.sequence ?? 0
@@ -53,7 +61,8 @@ struct Announcer: Sendable {
         return next
     }
 
-    /// Returns whether the member is due for the roster, and if so lets `interval` pass before the next.
+    /// Returns whether it is time to send `roster` to `member`. If so, the member's next turn is set to
+    /// `interval` from now.
     mutating func takeRosterTurn(of member: MemberID, interval: Duration, at now: Instant) -> Bool {
         if let due = rosterDue[member], now < due { return false }
         rosterDue[member] = now + interval

@@ -1,6 +1,8 @@
 import Consensus
 
-/// What a node announces: events and routes after each step, and beacons and rosters on heartbeats.
+/// Publishes this node's state. After each step of its decision loop, the node records events and updates the
+/// proxy's route. With its heartbeats, the Raft leader sends the primary's state (the beacon) and the latest
+/// reports of all members (the roster).
 extension Node {
     mutating func announce() {
         noteOpening()
@@ -22,7 +24,8 @@ extension Node {
         }
     }
 
-    /// Sends changed facts to the leader at once, because the leader decides by the last report.
+    /// Sends this member's report to the Raft leader as soon as an important part of the report changes. The
+    /// leader decides on the basis of the last report that it received, so that report must not be stale.
     private mutating func tellNews() {
         guard let leader = raft.leader, leader != me, isInCluster else { return }
         let news = Announcer.News(
@@ -67,10 +70,11 @@ extension Node {
         return announcer.numbered(beacon, at: now)
     }
 
-    /// On the leader: the last report of every member; nil if `member` got the roster within a fifth of a
-    /// lease.
+    /// Returns the latest report of every member, for the Raft leader to attach to its heartbeat to `member`.
+    /// Returns nil if `member` was sent these reports within the last fifth of the lease duration.
     ///
-    /// Every second heartbeat goes without: the roster would be most of the message, and is not urgent.
+    /// As a result, only every second heartbeat carries the reports. They make up most of the message, and
+    /// they are not urgent.
     mutating func rosterDue(for member: MemberID) -> [RosterLine]? {
         guard announcer.takeRosterTurn(of: member, interval: raft.timings.lease / 5, at: now) else {
             return nil
@@ -79,7 +83,8 @@ extension Node {
         return announcer.roster
     }
 
-    /// The texts of the other members' problems may take so much of a heartbeat.
+    /// The maximum number of bytes in a heartbeat for the descriptions of other members' problems. Beyond
+    /// this limit, a member's report is forwarded without its problems.
     private static let problemBytes = 24 << 10
 
     private func roster() -> [RosterLine] {

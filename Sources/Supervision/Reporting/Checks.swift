@@ -1,12 +1,12 @@
 public import Consensus
 
-/// One line of a health check, as operators and Fly's tooling read it.
+/// One line in the output of a health check, which is read by operators and by Fly.io's tools.
 public struct CheckLine: Hashable, Sendable {
     public var name: String
-    /// What was found, or why the check fails.
+    /// A description of what the check found, or of why it fails.
     public var text: String
     public var isPassing: Bool
-    /// How long the measurement took; nil when the result was known already.
+    /// How long the measurement took; nil if the line needed no measurement of its own.
     public var took: Duration?
 
     public init(_ name: String, _ text: String, isPassing: Bool = true, took: Duration? = nil) {
@@ -17,18 +17,21 @@ public struct CheckLine: Hashable, Sendable {
     }
 }
 
-/// Periodic measurements for the health checks. No decision depends on them.
+/// One set of the periodic measurements that the health checks display. The agent bases none of its decisions
+/// on them.
 public struct CheckSample: Hashable, Sendable {
     public var takenAt: Instant
     public var machine: [CheckLine]
-    /// The lines about the local Postgres, in any role.
+    /// The check results for the local Postgres that apply to both a primary and a standby.
     public var postgres: [CheckLine]
-    /// The disk capacity; on a primary only.
+    /// The result of the disk capacity check; nil unless this member is the primary.
     public var capacity: CheckLine?
-    /// On a primary only.
+    /// How close the database is to transaction ID wraparound, and what holds vacuum back; nil unless this
+    /// member is the primary.
     public var horizon: VacuumHorizon?
 
-    /// How long a sample is valid. Samples come at least every half minute.
+    /// The age at which a sample is too old to be used. A new sample is normally taken at least every 30
+    /// seconds.
     public static let validity = Duration.seconds(60)
 
     public init(
@@ -41,34 +44,39 @@ public struct CheckSample: Hashable, Sendable {
     }
 }
 
-/// A member's three health checks: the one source of `/flycheck/…` and of the CHECKS column of `status`.
+/// The state from which a member's three health checks (`pg`, `vm` and `role`) are computed. Both the HTTP
+/// endpoints `/flycheck/…` and the CHECKS column of `matriarch status` use this type.
 ///
-/// Whatever can expire takes the time as a parameter, because the caller may hold an outdated value.
+/// The methods take the current time as a parameter because the caller may hold an old copy of this value. An
+/// expired lease or measurement must then still fail its check.
 public struct Checks: Hashable, Sendable {
     public enum Name: String, CaseIterable, Sendable { case pg, vm, role }
 
     public var role = MemberRole.none
     public var writableUntil: Instant?
-    /// Clients are let in. A primary is open only while it may write.
+    /// Whether this member is the primary and accepts client connections. A primary accepts them only while
+    /// it is allowed to write.
     public var isOpen = false
-    /// The host that a standby streams from; nil when it receives nothing.
+    /// The host that this standby streams WAL from; nil when it is not streaming.
     public var upstream: String?
-    /// A delayed standby replays the WAL that it has, and streams afterwards.
+    /// Whether this is a delayed standby that is still replaying the WAL that it already has. It starts
+    /// streaming afterwards, so the lack of streaming is not a failure.
     public var isWorkingOffDelay = false
-    /// What blocks the member, as text.
+    /// A description of what keeps the member from working normally; nil if nothing does.
     public var reason: String?
     public var sample: CheckSample?
-    /// Set while applications' writes are refused for lack of disk space.
+    /// The full disk because of which the cluster refuses writes from applications; nil while there is enough
+    /// space.
     public var fullDisk: FullDisk?
-    /// Why no new client gets in, by the readiness probe.
+    /// The reason why new clients cannot connect, as found by the readiness checks; nil if they can connect.
     public var loginFailure: String?
 
     public init() {}
 
-    /// The names of the failing checks.
+    /// Returns the names of the failing checks.
     public func failing(at now: Instant) -> [String] { failures(at: now).map(\.check) }
 
-    /// The failing checks, each with its first failing line.
+    /// Returns the name of each failing check, together with the text of its first failing line.
     func failures(at now: Instant) -> [(check: String, text: String)] {
         let all: [(Name, [CheckLine])] = [
             (.pg, postgres(at: now)), (.vm, machine(at: now)), (.role, [role(at: now)]),
@@ -80,7 +88,8 @@ public struct Checks: Hashable, Sendable {
 
     public func isWritable(at now: Instant) -> Bool { writableUntil.map { now < $0 } ?? false }
 
-    /// The role as a single word. `zombie` is a primary that may not write.
+    /// Returns the `role` check, whose text is the member's role as a single word. A primary that is not
+    /// writable is reported as `zombie`, and fails the check.
     public func role(at now: Instant) -> CheckLine {
         switch role {
         case .primary where !isWritable(at: now): CheckLine("role", "zombie", isPassing: false)
@@ -133,7 +142,9 @@ public struct Checks: Hashable, Sendable {
         return CheckLine("transactions", "no writes: \(why)", isPassing: false)
     }
 
-    /// Other tools fence a former primary with lock files. Here the lease does that.
+    /// The `cluster-locks` line, which passes while the primary accepts client connections. The name comes
+    /// from other tools that fence a former primary with lock files. Matriarch uses a lease for fencing
+    /// instead.
     private var locks: CheckLine {
         isOpen
             ? CheckLine("cluster-locks", "No active locks detected")
@@ -165,7 +176,8 @@ extension Node {
         return String(address[..<colon])
     }
 
-    /// The member does what its role is for: takes writes, streams, or votes.
+    /// Whether this member is doing the work of its role. A primary must accept clients, a standby must
+    /// stream or replay delayed WAL, and a witness or proxy member must be in contact with the Raft leader.
     var isServing: Bool {
         switch memberRole {
         case .witness, .proxy: heardLeader != nil

@@ -1,6 +1,7 @@
 public import Consensus
 
-/// Builds `matriarch explain`: whether writes work, which member leads, why no other does, and what to do.
+/// Builds the output of `matriarch explain`: whether the cluster accepts writes, why the primary is the
+/// primary, which other members could replace it, and what an operator should do.
 extension Node {
     public func explanation(at now: Instant) -> Explanation {
         let status = status(at: now)
@@ -55,10 +56,11 @@ extension Node {
         reasons.append(
             "to prevent two primaries, no other member can be promoted before the primary's lease expires")
         let report = primary.member == me ? ownReport() : report(of: primary.member)?.report
-        // A fault that bars clients is a blockage.
+        // // A fault that keeps clients from connecting is left out here, because `blockages` reports it.
         return reasons + (report?.notReady ?? []).filter { $0.barsClients != true }.map(\.explained)
     }
 
+    /// Returns whether `member` could be the primary now, with the reasons, and what its agent is doing.
     private func candidate(_ member: Member, _ document: ClusterDocument) -> Explanation.Candidate {
         let report = member.id == me ? ownReport() : report(of: member.id)?.report
         let isPrimary = member.id == openPrimary
@@ -78,11 +80,13 @@ extension Node {
     }
 
     private func obstacles(to member: Member, _ document: ClusterDocument) -> [String] {
-        // Without a primary no member streams, and the last primary may become primary again.
+        // // While there is no primary, no member can stream and the last primary may become primary again.
+        // So the obstacles that assume a running primary are skipped then.
         Obstacle.all.filter { openPrimary != nil || $0.scope == .always || $0.scope == .unlessNamed }
             .compactMap { $0.text(self, member, document) }
     }
 
+    /// Describes why a standby is able to take over, and how far its WAL replay is behind.
     private func merits(of member: Member, _ report: MemberReport?) -> String {
         var merits = ["it is a voter"]
         if report?.streaming == true { merits.append("is streaming") }
@@ -96,6 +100,8 @@ extension Node {
         return merits.joined(separator: ", ")
     }
 
+    /// Returns the reasons why clients cannot write, with their remedies. Call it only if `status` is not
+    /// writable.
     func blockages(_ status: StatusReport) -> [Explanation.Blockage] {
         guard let document else {
             return [.init(reason: seekingReason, remedy: "run `matriarch doctor` on each node")]
@@ -139,10 +145,11 @@ extension Node {
         return [opening(under: leader, document)] + failedMembers(status)
     }
 
+    /// Explains why `leader` has been elected but does not accept writes as primary yet.
     private func opening(under leader: MemberID, _ document: ClusterDocument) -> Explanation.Blockage {
         let told = leader == me ? ownReport() : report(of: leader)?.report
         let rule = Rule.all.first { $0.name == told?.rule }
-        // The rule of a working primary says nothing about why it is not open.
+        // // `Rule.primary` describes a working primary, so its text cannot explain why writes are refused.
         let why = rule === Rule.primary ? nil : rule?.why
         let reason = told?.reason ?? why ?? "it has reported no reason yet"
         var remedy = rule?.remedy
@@ -181,7 +188,8 @@ extension Node {
                 + (raft.isForsaken ? ". If they are gone for good: `matriarch quorum force`" : ""))
     }
 
-    /// The blockage when there is no leader, but a majority of the voters is reachable.
+    /// The explanation for the case that there is no Raft leader although a majority of the voters is
+    /// reachable.
     private var election: Explanation.Blockage {
         switch outlook(without: []) {
         case .goesOn, .takeover:
@@ -193,6 +201,8 @@ extension Node {
         }
     }
 
+    /// Predicts the effect of losing each reachable member, the primary first. Other members whose loss has
+    /// the same effect share one entry.
     private func losses(_ document: ClusterDocument) -> [Explanation.Loss] {
         var losses: [Explanation.Loss] = []
         let primaryFirst = document.members.map(\.id).filter { $0 == openPrimary }
@@ -208,7 +218,8 @@ extension Node {
         return losses
     }
 
-    /// The zones of the primary region. A member without a zone belongs to none of them.
+    /// Predicts the effect of losing each zone of the primary region. A member without a zone is not counted
+    /// in any zone.
     private func zoneLosses(_ document: ClusterDocument) -> [Explanation.ZoneLoss] {
         let near = document.members.filter { $0.region == document.primaryRegion }
         return Set(near.compactMap(\.zone)).sorted().map { zone in
@@ -219,8 +230,8 @@ extension Node {
 
     private func loss(of members: [MemberID], _ document: ClusterDocument) -> Explanation.Loss {
         let outlook = outlook(without: members)
-        // Only reachable voters matter: no majority needs a non-voter, and a lost member cannot be lost
-        // again.
+        // // Find out whether one more loss would stop writes. Only reachable voters are tried: a majority
+        // never needs a non-voter, and an unreachable member counts as lost already.
         let next = document.voters.all.filter { !members.contains($0) && isReachable($0) }
         let fatal = next.filter { !self.outlook(without: members + [$0]).isBorne }
         let which = fatal == next ? "losing one more member" : "the loss of \(Node.either(fatal))"
@@ -266,7 +277,7 @@ extension ReadinessFault {
 }
 
 extension Durability {
-    /// What clients lose when the primary is lost.
+    /// A phrase that says whether a failover can lose acknowledged writes in this synchronous mode.
     fileprivate var priceOfFailover: String {
         isQuorum
             ? "no acknowledged write is lost"

@@ -1,17 +1,20 @@
 public import Consensus
 
-/// Why things are as they are, as one node sees it: `matriarch explain --json` and `GET /explain`. Every
-/// answer comes from the predicates that decide.
+/// One node's explanation of the cluster's state, as returned by `matriarch explain --json` and `GET
+/// /explain`. It is computed from the same conditions that the agent uses to make its decisions.
 public struct Explanation: Hashable, Codable, Sendable {
-    /// Whether a member could be primary now, and every reason for that.
+    /// Says whether one member could be the primary now, and gives the reasons why or why not.
     public struct Candidate: Hashable, Codable, Sendable {
         public var name: String
         public var canLead: Bool
         public var reasons: [String]
-        /// The rule that the member applied last, and the reason for that rule.
+        /// The name of the rule (a row of the agent's decision table) that the member applied last; nil if
+        /// the member is unreachable or has not reported one.
         public var rule: String?
+        /// The description of why `rule` exists; nil if this agent does not know the rule.
         public var ruleWhy: String?
-        /// What the member reports that it waits for.
+        /// What the member's agent reports that it is waiting for; nil if it reports nothing or is
+        /// unreachable.
         public var waitsFor: String?
 
         enum CodingKeys: String, CodingKey {
@@ -22,30 +25,32 @@ public struct Explanation: Hashable, Codable, Sendable {
         }
     }
 
-    /// What keeps clients from writing.
+    /// One reason why clients cannot write, with its remedy.
     public struct Blockage: Hashable, Codable, Sendable {
         public var reason: String
-        /// What an operator can do; nil when waiting is enough.
+        /// What an operator can do about the problem; nil when no action is needed.
         public var remedy: String?
     }
 
-    /// What would happen to the cluster if a machine were lost now.
+    /// A prediction of what would happen to the cluster if one member were lost now.
     public struct Loss: Hashable, Codable, Sendable {
+        /// Whether writes would continue on the same primary, continue after a failover, or stop.
         public enum Outcome: String, Hashable, Codable, Sendable {
             case writesGoOn = "writes_go_on"
             case takeover
             case writesStop = "writes_stop"
         }
 
-        /// The loss of any one of these members has this outcome.
+        /// The names of the members that this prediction is about. Losing any one of them has this outcome.
         public var lost: [String]
         public var outcome: Outcome
-        /// The members that would take over: the first as things stand, another if it has more WAL by then.
+        /// The members that could be promoted; empty unless the outcome is a takeover. The first would be
+        /// chosen now, but another is chosen if it has more WAL at the time of the failover.
         public var successors: [String]
-        /// Whether writes would survive any one loss after this one.
+        /// Whether the cluster would still accept writes if, after this loss, any one more member were lost.
         public var bearsAnother: Bool
         public var text: String
-        /// Of a takeover: how long writes are expected to stop.
+        /// The expected write downtime, in seconds; nil unless the outcome is a takeover.
         public var downtimeSeconds: Double?
 
         enum CodingKeys: String, CodingKey {
@@ -55,7 +60,7 @@ public struct Explanation: Hashable, Codable, Sendable {
         }
     }
 
-    /// What would happen to the cluster if all members of a zone were lost now.
+    /// A prediction of what would happen to the cluster if all members of one zone were lost now.
     public struct ZoneLoss: Hashable, Codable, Sendable {
         public var zone: String
         public var lost: [String]
@@ -64,21 +69,22 @@ public struct Explanation: Hashable, Codable, Sendable {
     }
 
     public var cluster: String
-    /// The node that answers.
+    /// The name of the node that produced this explanation.
     public var node: String
     public var term: Term
     public var primary: String?
     public var writable: Bool
-    /// Which member is primary and whether it takes writes, in one sentence.
+    /// One sentence that says which member is the primary and whether it accepts writes.
     public var summary: String
-    /// Why the primary is the primary.
+    /// The reasons why the current primary holds that role; empty when there is no primary.
     public var reasons: [String]
     public var blockages: [Blockage]
     public var members: [Candidate]
     public var losses: [Loss]
-    /// Nil from an agent before release 0.4.
+    /// The predicted effect of losing each zone. It is nil when there is no primary, or when the explanation
+    /// comes from an agent older than release 0.4.
     public var zoneLosses: [ZoneLoss]?
-    /// The alarms among `StatusReport.problems`.
+    /// The problems from `StatusReport.problems` that are alarms, which means that they need an operator.
     public var alarms: [Problem]?
 
     enum CodingKeys: String, CodingKey {
@@ -88,7 +94,7 @@ public struct Explanation: Hashable, Codable, Sendable {
         case zoneLosses = "zone_losses"
     }
 
-    /// The part of the explanation that concerns one member.
+    /// Returns a copy of the explanation whose lists contain only the entries about `member`.
     public func about(_ member: String) -> Explanation {
         var part = self
         part.members = members.filter { $0.name == member }
@@ -100,7 +106,8 @@ public struct Explanation: Hashable, Codable, Sendable {
     }
 }
 
-// As in the status: every key is there, so that a script can tell "nothing" from "renamed".
+// // These encoders write null for a missing value instead of omitting its key, as `StatusReport` does. A
+// script can then distinguish an empty value from a key that was renamed. Only `alarms` is omitted when nil.
 extension Explanation {
     public func encode(to encoder: any Encoder) throws {
         var keys = encoder.container(keyedBy: CodingKeys.self)

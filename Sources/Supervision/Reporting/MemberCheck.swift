@@ -1,18 +1,21 @@
 public import Consensus
 
-/// One line of `matriarch checks`. The keys are those of its JSON, and of the answer between agents.
+/// The result of one check on one member, which is one line in the output of `matriarch checks`. The same
+/// coding keys are used in that command's JSON output and in messages between agents.
 public struct MemberCheck: Hashable, Codable, Sendable {
     public var node: String
-    /// One of `Checks.Name`, or `readiness`.
+    /// The group that the check belongs to: a raw value of `Checks.Name` (`pg`, `vm`, `role`), or
+    /// `readiness`.
     public var group: String
     public var name: String
     public var isPassing: Bool
-    /// False for a check that could not be made: it neither passes nor fails.
+    /// False if the check has no reliable result, so that it counts as neither passing nor failing. It is nil
+    /// for all other checks.
     public var isProven: Bool?
-    /// What was found, or why the check fails.
+    /// A description of what the check found, or of why it fails.
     public var text: String
     public var remedy: String?
-    /// How long ago the check was made.
+    /// The time since the check ran, in milliseconds.
     public var ageMilliseconds: Int64 = 0
 
     public static let readiness = "readiness"
@@ -42,7 +45,7 @@ public struct MemberCheck: Hashable, Codable, Sendable {
 }
 
 extension Node {
-    /// Every check of this member.
+    /// Returns the latest results of all health checks and readiness checks of this member.
     public func checkList(at now: Instant) -> [MemberCheck] {
         let checks = checks
         func listed(_ lines: [CheckLine], as group: Checks.Name, since: Instant?) -> [MemberCheck] {
@@ -99,8 +102,10 @@ extension Node {
 }
 
 extension MemberReport {
-    /// The member's verdict as the status shows it: a member that does not do its work, or whose Postgres has
-    /// not been tried, is not ready either.
+    /// Returns the reasons why `member` is not ready, as the status shows them.
+    ///
+    /// Besides the failed readiness checks, two more things count as a fault: the member is not doing the
+    /// work of its role, or its readiness checks have not run recently.
     func readinessFaults(of member: MemberID) -> [ReadinessFault] {
         var faults = notReady ?? []
         for index in faults.indices { (faults[index].barsClients, faults[index].restartRepairs) = (nil, nil) }
@@ -117,7 +122,8 @@ extension MemberReport {
 }
 
 extension ReadinessFault {
-    /// Nil for a member that does the work of its role.
+    /// Creates the fault for a member that is not doing the work of its role, such as a standby that is not
+    /// streaming. Returns nil if the member is started and is doing that work.
     init?(idle member: String, state: MemberState, role: MemberRole, isServing: Bool, reason: String?) {
         if state == .started, isServing { return nil }
         let duty = role == .replica ? "streaming" : "serving"

@@ -1,8 +1,10 @@
 import Consensus
 
-/// What a member reports of itself: its role, its state and its `MemberReport`.
+/// Computes what a member reports about itself to the other members: its role, its state and its full
+/// `MemberReport`.
 extension Node {
-    /// Warns of a standby that looks healthy but could not take over, before a failover needs it.
+    /// Records a warning when this standby looks healthy but could not be promoted, so that an operator
+    /// learns of the problem before a failover. Records a notice when the standby can be promoted again.
     mutating func warnOfUnpromotable() {
         guard postgres.state == .standby && settings.replayDelay == nil || namesUnfollowedSource,
             announcer.changed(promotionObstacle: standbyObstacle)
@@ -14,7 +16,8 @@ extension Node {
         }
     }
 
-    /// The member's replication lag in seconds, as the local Postgres measures it for its own standbys.
+    /// Returns the replication lag of `member` in seconds, as measured by the local Postgres. Returns nil if
+    /// the member does not stream from the local Postgres, or if Postgres has no measurement.
     func measuredLag(of member: MemberID) -> Double? { progress(of: member)?.lagSeconds }
 
     func ownReport() -> MemberReport {
@@ -31,7 +34,8 @@ extension Node {
         report.version = postgres.report?.version
         if let unfit = unfitToTakeOver { (report.unfit, report.unfitCode) = (unfit.text, unfit.code) }
         report.unfitForQuorum = settings.unfitForQuorum
-        // A member at work writes its state file now and then. Only a slow write is worth a word.
+        // // A healthy member waits briefly for a write of its state file from time to time. That wait is
+        // reported only if it lasts a second or more.
         let isBriefWrite = decision.rule == Rule.recordOnItsWay.name && now - ruleSince < .seconds(1)
         let wait = isBriefWrite && isServing ? nil : decision.reason
         report.reason = graveError ?? wait ?? openingObstacle ?? healthWarning ?? standbyObstacle
@@ -70,13 +74,17 @@ extension Node {
         return report
     }
 
-    /// Why this standby could not take over, although it follows the primary.
+    /// The reason why this standby must not be promoted even though it may be replicating normally; nil if
+    /// there is no such reason.
     private var standbyObstacle: String? {
         postgres.state == .standby || namesUnfollowedSource ? postgresRefusal : nil
     }
 
-    /// The role under which others find this node: primary while clients may write here. Nil while the role
-    /// is unknown, as after the agent starts beside a running Postgres, or while the node becomes primary.
+    /// The role that this node announces to external tools through its hooks. The role is `primary` only
+    /// while clients may write here.
+    ///
+    /// The value is nil while the role is unknown: just after the agent has started next to a running
+    /// Postgres, or while this node is becoming the primary.
     public var roleForOthers: MemberRole? {
         if view.isWitness { return .witness }
         guard fence.report != nil, postgres.report != nil else { return nil }

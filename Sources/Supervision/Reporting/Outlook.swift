@@ -1,21 +1,27 @@
 import Consensus
 
-/// What becomes of writes when machines are lost.
+/// A prediction of whether the cluster would still accept writes after the loss of some members.
 enum Outlook: Hashable {
-    /// The primary stays. Its commits may wait this long for lost synchronous standbys.
+    /// The primary keeps its role. Its commits may block for the given time, until the lost synchronous
+    /// standbys are no longer waited for.
     case goesOn(after: Duration)
-    /// The members that would take over: the first as things stand, another if it has more WAL by then.
+    /// A failover promotes one of these members. The first would be chosen now, but another is chosen if it
+    /// has more WAL at the time of the failover.
     case takeover([MemberID])
+    /// Writes stop, for the given reason.
     case stops(String)
 
+    /// Whether the cluster survives the loss, with or without a failover.
     var isBorne: Bool {
         if case .stops = self { false } else { true }
     }
 }
 
-/// Predicts a failover by running the real choice, `chooseFreshest`, on a copy of this `Node` value.
+/// Predicts the result of a failover by running the real selection code, `chooseFreshest`, on a copy of this
+/// `Node` value.
 extension Node {
-    /// - Parameter lost: the members assumed lost, besides those that are unreachable already.
+    /// Predicts what would happen to writes if the members in `lost` failed now. Members that are already
+    /// unreachable count as lost too.
     func outlook(without lost: [MemberID]) -> Outlook {
         guard let document else { return .stops("there is no cluster yet") }
         func isLeft(_ member: MemberID) -> Bool { !lost.contains(member) && isReachable(member) }
@@ -49,7 +55,9 @@ extension Node {
         document?.durability.target.members.count { $0 != primary && isLeft($0) } ?? 0
     }
 
-    /// The remaining members that would be promoted, each as if the ones before it were barred.
+    /// Returns the surviving members that a failover could promote, in order of preference, and the reason
+    /// why no further member qualifies. The list is built by repeating the selection, each time without the
+    /// members already chosen.
     private func successors(_ isLeft: (MemberID) -> Bool) -> (members: [MemberID], obstacle: String?) {
         if isPaused {
             return ([], "the cluster is paused: no member is promoted until you run `matriarch resume`")
@@ -74,8 +82,9 @@ extension Node {
         }
     }
 
-    /// This node as a leader that has frozen the remaining members, and has waited long enough for the
-    /// others.
+    /// Returns a copy of this node in the state of a new Raft leader that is about to choose the next
+    /// primary. In that state, the surviving members have stopped receiving WAL and reported their positions,
+    /// and the timeouts for the lost members have expired.
     private func imagined(_ isLeft: (MemberID) -> Bool) -> Node {
         var next = self
         next.switchover.forgetFinal()
@@ -92,6 +101,8 @@ extension Node {
         return next
     }
 
+    /// Derives from a member's latest report how the member would answer a freeze, which is the request
+    /// during a failover to stop receiving WAL and report its position.
     private func imaginedAnswer(_ report: MemberReport) -> FreezeAnswer {
         var verdict = FreezeAnswer.Verdict.noData
         if report.dataState == .valid, let position = report.position { verdict = .frozen(position) }

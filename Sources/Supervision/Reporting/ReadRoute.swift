@@ -1,13 +1,18 @@
 import Consensus
 
+/// Chooses the standby to which this node's proxy sends read-only sessions.
 extension Node {
-    /// The nearest standby for read-only sessions: this member, then one in its region, then any other. Nil
-    /// when none is healthy and at most `maximumLag` bytes behind the last known position of a primary.
+    /// Returns the best standby for read-only sessions, or nil if no standby is healthy and within
+    /// `maximumLag` bytes of the last known WAL position of a primary.
     ///
-    /// Within a region, ready standbys come first, and then streaming ones: on a quiet database a
-    /// disconnected one stays within the limit for hours. That does not hold across regions, because during
-    /// a failover only the standbys behind a remote relay stream. Nodes spread over standbys at the same
-    /// distance.
+    /// Standbys are ranked by these criteria, the most important first:
+    /// - The standby is in this node's region.
+    /// - The standby passes its readiness checks.
+    /// - The standby is streaming. On an idle database, a disconnected standby can stay within the lag limit
+    ///   for hours. The region matters more, because during a failover the only standbys that still stream
+    ///   are those behind a cascading standby in a remote region.
+    /// - The standby is this member, or else is the next member in name order. This spreads the nodes over
+    ///   equally good standbys.
     public func standbyForReads(within maximumLag: UInt64) -> Member? {
         let able = document?.members.compactMap { member in
             readableReport(of: member, within: maximumLag).map { (member, distance(to: member, $0)) }
@@ -15,8 +20,9 @@ extension Node {
         return able?.min { $0.1 < $1.1 }?.0
     }
 
-    /// Whether load balancers should keep readers away from this standby: it can't serve them, or it is not
-    /// ready while another standby of its region is.
+    /// Returns whether load balancers should send no read-only sessions to this standby. That is the case if
+    /// this standby cannot serve reads, or if it fails a readiness check while another standby in its region
+    /// is ready.
     public func yieldsReads(within maximumLag: UInt64) -> Bool {
         if isUnfitForReads(me) { return true }
         guard readiness.grade != .ready, let nearest = standbyForReads(within: maximumLag) else {
@@ -25,14 +31,18 @@ extension Node {
         return nearest.region == settings.member.region && grade(of: nearest.id) == .ready
     }
 
-    /// A standby that misreads indexes leaves its readers to the primary. A standby cluster has no primary
-    /// that could take them.
+    /// Returns whether `member` refuses client connections or may return wrong results, for example because
+    /// its collations do not match the indexes.
+    ///
+    /// The risk of wrong results is accepted in a standby cluster, which has no primary that could serve the
+    /// reads instead.
     private func isUnfitForReads(_ member: MemberID) -> Bool {
         let grade = grade(of: member)
         return grade == .barsClients || grade == .misreadsData && !view.followsSource
     }
 
-    /// The other reachable standbys. A cancel request to this node may be for a session on any of them.
+    /// Returns all reachable standbys except `nearest`. The proxy needs them because a query cancel request
+    /// that arrives at this node may be meant for a session on any standby.
     public func heardStandbys(besides nearest: Member?) -> [Member] {
         guard let document else { return [] }
         return document.members.filter { member in
@@ -42,7 +52,8 @@ extension Node {
         }
     }
 
-    /// Nil when the member should not serve reads.
+    /// Returns the latest report of `member` if the member is a standby that may serve reads, and nil
+    /// otherwise.
     private func readableReport(of member: Member, within maximumLag: UInt64) -> MemberReport? {
         guard member.kind == .data, !member.isLeaving, !member.tags.contains("noloadbalance"),
             isReachable(member.id), member.id != me || memberRole == .replica,
@@ -53,13 +64,15 @@ extension Node {
             !isUnfitForReads(member.id),
             let replayed = report.replayed, replayed.behind(primary.lsn) <= maximumLag
         else { return nil }
-        // On an abandoned timeline a higher LSN does not mean newer data.
+        // // Reject a standby whose WAL has diverged from the cluster's timeline history. On an abandoned
+        // timeline, a high LSN does not mean that the data is recent.
         guard let position = report.position, position.timeline != document?.primary?.timeline else {
             return report
         }
         return document?.standing(of: position) == .diverged ? nil : report
     }
 
+    /// Returns the sort key by which `standbyForReads` ranks a standby. A lower key is better.
     private func distance(to member: Member, _ report: MemberReport) -> (Int, Int, Int, Int, MemberID) {
         let region = member.id == me || member.region == settings.member.region ? 0 : 1
         let turn = member.id == me ? 0 : member.id > me ? 1 : 2

@@ -1,14 +1,16 @@
 public import Consensus
 
+/// Builds the `StatusReport` that `matriarch status` shows.
 extension Node {
-    /// The cluster as this node sees it. Ages, not wall-clock times: the daemon knows the date.
+    /// Returns the state of the cluster as this node sees it. The report contains ages instead of timestamps,
+    /// because `Node` has no wall clock. The daemon adds the timestamps afterwards.
     public func status(at now: Instant) -> StatusReport {
         var report = unjudgedStatus(at: now)
         report.problems = problems(in: report)
         return report
     }
 
-    /// Without the list of problems, which is made from it.
+    /// Returns the status without its list of problems. That list is derived from this result.
     func unjudgedStatus(at now: Instant) -> StatusReport {
         var report = plainStatus(at: now)
         if !report.writable { report.blockages = blockages(report) }
@@ -50,7 +52,11 @@ extension Node {
         return report
     }
 
-    /// An upper bound, for display: the leader renewed its lease a moment before its beacon arrived.
+    /// The time left on the lease of a primary that runs on another node; nil if no heartbeat has announced
+    /// one.
+    ///
+    /// The value is an upper bound and is only for display, because the leader renewed its lease slightly
+    /// before its heartbeat arrived here.
     private var leaseLeftElsewhere: Duration? {
         peers.beacon.map { max(.zero, raft.timings.lease - (now - $0.at)) }
     }
@@ -58,7 +64,8 @@ extension Node {
     private func synchronous(_ document: ClusterDocument) -> StatusReport.Synchronous {
         let durability = document.durability
         guard durability.isQuorum else { return .init(mode: durability.mode.rawValue, standbys: [], need: 0) }
-        // A new standby is not shown until its synchronous set is settled: a failover could not rely on it.
+        // // A standby that is being added to the synchronous standbys is not shown until that change is
+        // complete, because a failover could not rely on that standby yet.
         let proven = durability.target.members.filter(durability.current.members.contains)
         let standbys = proven.filter { $0 != document.primary?.member }.map(\.name)
         let need = min(durability.target.acknowledgements, durability.isJoint ? standbys.count : .max)
@@ -67,7 +74,7 @@ extension Node {
             need: max(need, document.leastAcknowledgements))
     }
 
-    /// Without a report, all checks fail.
+    /// Summarizes the health checks in a member's report. If there is no report, all checks count as failing.
     private static func checks(of report: MemberReport?) -> StatusReport.Checks {
         let all = Checks.Name.allCases.map(\.rawValue)
         return StatusReport.Checks(total: all.count, failing: report.map { $0.failingChecks ?? [] } ?? all)
@@ -79,13 +86,15 @@ extension Node {
             ?? [ReadinessFault(.agent, "\(member) is unreachable", remedy: remedy)]
     }
 
-    /// The member that takes writes, by this node's own state or by the leader's fresh beacon.
+    /// The primary that accepts client connections; nil if this node knows of none. For another node, the
+    /// answer comes from a recent beacon, which is the Raft leader's announcement of the primary's state.
     public var openPrimary: MemberID? {
         if isOpen { return me }
         guard let beacon = freshBeacon, beacon.opened, !isLeader else { return nil }
         return beacon.primary?.member
     }
 
+    /// Builds the status entry of one member. `primary` is the name of the current primary, if there is one.
     private func line(
         _ member: Member, _ document: ClusterDocument, _ primary: String?, at now: Instant
     ) -> StatusReport.Line {
@@ -107,14 +116,15 @@ extension Node {
         line.postgresPort = member.postgresPort
         line.serving = reachable && heard?.report.serving == true
         line.notReady = readinessFaults(of: member.id, reachable ? heard?.report : nil)
-        // Two members are never shown as primary: the primary of the newest term wins.
+        // // Never show two primaries: ignore an outdated claim to that role if another member is primary.
         if line.role == .primary, primary != nil, primary != member.id.name { line.role = .none }
         if !reachable { line.role = .none }
         if member.isProxy { line.role = .proxy }
         line.plannedWork = plannedWork(of: member.id)
         guard let heard else { return line }
         line.found = member.id == me ? alarms.reported : heard.report.problems ?? []
-        // What a former primary found of the cluster is outdated.
+        // // Only the current leader reports on cluster-wide problems. Such problems in the report of any
+        // other member, for example a former primary, are out of date.
         if member.id != heardLeader { line.found.removeAll { $0.isShared } }
         line.failingLines = heard.report.failingLines ?? [:]
         line.barsClients = heard.report.notReady?.contains { $0.barsClients == true } ?? false
@@ -137,8 +147,9 @@ extension Node {
         line.pendingRestart = !line.pendingSettings.isEmpty
         if let mine = heard.report.replayed ?? heard.report.position?.lsn, let theirs = peers.lastPrimary {
             line.lagBytes = member.id.name == primary ? 0 : mine.behind(theirs.lsn)
-            // Postgres measures the lag of its own standbys only, and only until they have replayed
-            // everything.
+            // // Postgres measures the lag in seconds only for its directly connected standbys, and only
+            // until they have replayed all WAL. Otherwise the lag is estimated from the primary's recent WAL
+            // positions.
             let measured = measuredLag(of: member.id) ?? heard.report.lagSeconds
             line.lagSeconds = line.lagBytes == 0 ? 0 : measured ?? peers.trail.lag(of: mine, at: now)
         }

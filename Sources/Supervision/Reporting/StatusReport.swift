@@ -1,18 +1,21 @@
 public import Consensus
 
-/// The cluster as one node sees it: `matriarch status --json` and `GET /status`. Keys are fixed by the
-/// manual.
+/// The state of the cluster as one node sees it, as returned by `matriarch status --json` and `GET /status`.
+/// The JSON keys are documented in the manual, so they must not change.
 public struct StatusReport: Hashable, Codable, Sendable {
+    /// The state of synchronous replication: the mode, the synchronous standbys, and how many of those
+    /// standbys must confirm each commit (`need`).
     public struct Synchronous: Hashable, Codable, Sendable {
         public var mode: String
         public var standbys: [String]
         public var need: Int
     }
 
+    /// A summary of one member's health checks.
     public struct Checks: Hashable, Codable, Sendable {
         public var total: Int
         public var passing: Int
-        /// The names of the failing checks: `pg`, `vm`, `role`.
+        /// The names of the failing checks. The possible names are `pg`, `vm` and `role`.
         public var failing: [String]
 
         public init(total: Int, failing: [String] = []) {
@@ -22,6 +25,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
         }
     }
 
+    /// The status of one member, which is one row in the table of `matriarch status`.
     public struct Line: Hashable, Codable, Sendable {
         public var name: String
         public var state: MemberState
@@ -36,49 +40,60 @@ public struct StatusReport: Hashable, Codable, Sendable {
         public var lsn: LSN?
         public var lagBytes: UInt64?
         public var lagSeconds: Double?
-        /// The expected time to replay the WAL that a standby holds; nil while that is unknown.
+        /// The estimated time, in seconds, that this standby needs to replay the WAL that it has received;
+        /// nil if unknown.
         public var replaySeconds: Double?
-        /// Slow work goes on there, such as replay or a checkpoint; nil otherwise.
+        /// True while the member is making progress with a slow operation, such as WAL replay or a
+        /// checkpoint; nil otherwise.
         public var isProgressing: Bool?
         public var version: String?
         public var agentVersion: String?
         public var reachable: Bool
-        /// The member does what its role is for: takes writes, streams, or votes. A check may still fail.
+        /// Whether the member is doing the work of its role: a primary accepts clients, a standby streams,
+        /// and a witness is in contact with the leader. A health check can fail even when this is true.
         public var serving = false
-        /// Filled in by the daemon, which knows the wall clock: ISO 8601.
+        /// The time at which the member joined, in ISO 8601 format. The daemon fills in this field and
+        /// `updated` (the time of the member's last report), because only the daemon reads the wall clock.
         public var created: String?
         public var updated: String?
-        /// The age of the member's last report; nil when there was none.
+        /// The age of the member's last report, in milliseconds; nil if no report has been received.
         public var ageMilliseconds: Int64?
         public var reason: String?
         public var createdSeconds: Int64
-        /// Settings were changed that come into force with a restart of Postgres only.
+        /// Whether the member has changed Postgres settings that take effect only after a restart of
+        /// Postgres.
         public var pendingRestart = false
-        /// An operator has paused WAL replay; nil otherwise.
+        /// True if an operator has paused WAL replay on this member; nil otherwise.
         public var isReplayPaused: Bool?
-        /// The names of the settings that wait for a restart.
+        /// The names of the changed settings that take effect only after a restart of Postgres.
         public var pendingSettings: [String] = []
         public var tags: [String] = []
-        /// The member that a standby should stream from, by the document: the primary, or its region's relay.
+        /// The member that this standby is supposed to stream from: the primary or a cascading standby. It is
+        /// nil for the primary and for members that run no Postgres.
         public var upstream: String?
-        /// The primary region that is configured on the member, if the cluster has another.
+        /// The primary region that this member's configuration asks for; nil unless it differs from the
+        /// cluster's actual primary region.
         public var wantedRegion: String?
-        /// Free bytes on the file system of the member's WAL.
+        /// The free space, in bytes, on the file system that holds the member's WAL; nil if unknown.
         public var walFreeBytes: UInt64?
-        /// How full the fullest of the member's disks is.
+        /// The used space on the fullest of the member's disks, in per cent; nil if unknown.
         public var diskPercent: Int?
-        /// Logical slots of the primary that would be lost if this member took over now.
+        /// The names of the primary's logical replication slots that would be lost if this member were
+        /// promoted now.
         public var unprotectedSlots: [String] = []
-        /// Why the member is not ready (protocol: Readiness); empty when it is.
+        /// The reasons why the member fails its readiness checks; empty if the member is ready (protocol:
+        /// Readiness).
         public var notReady: [ReadinessFault] {
             get { faults ?? [] }
             set { (faults, isReady) = (newValue, newValue.isEmpty) }
         }
-        /// Nil in the status of an agent before release 0.4.
+        /// The storage behind `notReady`. It is nil in a status that comes from an agent older than release
+        /// 0.4.
         private var faults: [ReadinessFault]? = []
         private var isReady: Bool? = true
 
-        // For the list of problems; these are not in the JSON.
+        // // The following properties are only used to compute `StatusReport.problems`. They are not encoded
+        // in the JSON.
         public var reasonCode: ReasonCode?
         var found: [Problem] = []
         var failingLines: [String: String] = [:]
@@ -134,39 +149,46 @@ public struct StatusReport: Hashable, Codable, Sendable {
     public var paused: Bool
     public var synchronous: Synchronous
     public var members: [Line]
-    /// The node that answers.
+    /// The name of the node that produced this report.
     public var node: String
     public var leaseLeftMilliseconds: Int64?
     public var switchoverTo: String?
-    /// The time until the pause ends by itself; nil without a pause, or when it has no end.
+    /// The time, in milliseconds, until a cluster pause (`matriarch pause`) expires. It is nil if the cluster
+    /// is not paused, or if the pause has no time limit.
     public var pausedMillisecondsLeft: Int64?
-    /// What this node is doing or waiting for, by the name of the rule and in words.
+    /// The name of the rule (a row of the agent's decision table) that this node applied last. `reason` says
+    /// in words what the node is doing or waiting for.
     public var rule: String
     public var reason: String?
-    /// Each time that an operator accepted a possible loss of data.
+    /// The occasions on which an operator forced an action and accepted that data might be lost.
     public var overrides: [Override]?
-    /// The version of the document behind this report; nil before there is a document.
+    /// The version of the cluster document (the cluster's shared state) on which this report is based; nil if
+    /// the node has no document yet.
     public var document: Version?
-    /// What keeps clients from writing, and what to do; nil while they can.
+    /// The reasons why clients cannot write, with their remedies; nil while the cluster is writable.
     public var blockages: [Explanation.Blockage]?
-    /// Nil in a cluster that release 0.2 began, until its operator turns something on.
+    /// The state of the cluster's security features, such as TLS. It is nil in a cluster that was created by
+    /// release 0.2, until an operator enables one of these features.
     public var security: SecurityStatus?
-    /// Nil while WAL is not archived.
+    /// The progress of WAL archiving; nil while WAL is not being archived.
     public var archive: ArchiveNews?
-    /// Nil until an operator sets backups up.
+    /// The state of the backups in the first repository; nil until an operator configures backups.
     public var backup: BackupStatus?
     public var secondBackup: BackupStatus?
-    /// Nil unless this is a standby cluster.
+    /// The state of replication from the source cluster; nil unless this cluster is a standby cluster.
     public var source: SourceStatus?
-    /// Switchovers and restarts that wait for their time, the earliest first.
+    /// The switchovers and restarts that are scheduled for a later time, the earliest first.
     public var scheduled: [ScheduledCommand]?
-    /// Set while applications' writes are refused for lack of disk space.
+    /// The full disk because of which the cluster refuses writes from applications; nil while there is enough
+    /// space.
     public var readOnly: FullDisk?
-    /// The setting, in per cent; nil when it is off.
+    /// The setting `disk_read_only_at`: the disk usage, in per cent, at which the cluster becomes read-only.
+    /// It is nil when the setting is off.
     public var diskReadOnlyAt: Int?
-    /// Nil in a cluster that has had no major upgrade.
+    /// The state of the current or last major upgrade of PostgreSQL; nil if the cluster has never had one.
     public var upgrade: UpgradeStatus?
-    /// See `problemList`.
+    /// The cluster's current problems; nil in a status from an agent older than release 0.5. Read
+    /// `problemList` instead, which also works for such a status.
     public var problems: [Problem]?
 
     enum CodingKeys: String, CodingKey {
@@ -197,7 +219,9 @@ public struct StatusReport: Hashable, Codable, Sendable {
     }
 }
 
-// The manual promises every key: a script that finds none can't tell "unknown" from "renamed".
+// // These encoders write null for a missing value instead of omitting its key, because the manual promises
+// that its keys are always present. Otherwise a script could not distinguish an unknown value from a renamed
+// key.
 extension StatusReport {
     public func encode(to encoder: any Encoder) throws {
         var keys = encoder.container(keyedBy: CodingKeys.self)
@@ -276,7 +300,8 @@ extension StatusReport.Line {
 }
 
 extension StatusReport {
-    /// What a standby cluster does, in a sentence; nil in any other.
+    /// A sentence that describes how this standby cluster is replicating from its source; nil if this is not
+    /// a standby cluster.
     public var sourceSummary: String? {
         guard let source else { return nil }
         guard let leader else {
@@ -290,22 +315,24 @@ extension StatusReport {
         return "\(leader) \(verb) the source cluster at \(source.address)\(lag)"
     }
 
-    /// The leader, a switchover's target or the named member, if slow work goes on there.
+    /// Returns a member that is making progress with a slow operation, such as WAL replay, or nil if there is
+    /// none. Only the Raft leader, the target of a switchover and the member called `name` are considered.
     public func progressing(or name: String? = nil) -> Line? {
         members.first { $0.isProgressing == true && [leader, switchoverTo, name].contains($0.name) }
     }
 
     public var followsSource: Bool { source.map { $0.streaming && $0.failure == nil } ?? false }
 
-    /// Each repository, with the words that tell it from the other in a message.
+    /// The status of each backup repository, with a prefix for messages about that repository. The prefix is
+    /// the repository's location if there are two repositories, and is empty otherwise.
     public var repositories: [(prefix: String, backup: BackupStatus)] {
         [backup, secondBackup].compactMap(\.self).map {
             (secondBackup == nil ? "" : "\($0.repository): ", $0)
         }
     }
 
-    /// Primary regions that members are configured with and that differ from the cluster's, with those
-    /// members.
+    /// Each region that some members have configured as the primary region although the cluster uses a
+    /// different one, together with the names of those members.
     public var wantedRegions: [(region: String, members: [String])] {
         Set(members.compactMap(\.wantedRegion)).sorted().map { region in
             (region, members.filter { $0.wantedRegion == region }.map(\.name))

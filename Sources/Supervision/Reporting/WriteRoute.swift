@@ -1,24 +1,30 @@
 public import Consensus
 
-/// Where this node routes the clients of port 5432.
+/// Decides where this node's proxy sends the clients of port 5432, which want the primary.
+///
+/// A node learns about a primary on another node from beacons: the announcements that the Raft leader sends
+/// with its heartbeats. A primary is "open" while it accepts client connections.
 extension Node {
-    /// The epoch under which clients are let in at this node; nil when they are not.
+    /// The epoch of the local primary while it accepts clients; nil when it does not. The epoch is the Raft
+    /// term in which the primary was promoted, and the proxy uses it to tell one primary from the next.
     ///
-    /// It is the lineage's epoch, not the current term, so sessions survive when the same primary continues
-    /// in a new term.
+    /// The current term is deliberately not used, so that sessions survive when the same primary is
+    /// re-elected.
     public var servedEpoch: Term? { isOpen || writesSinceBefore ? view.lineage?.epoch : nil }
 
-    /// This primary takes no new clients because it is about to stop, and its open transactions may still
-    /// commit.
+    /// Whether the local primary is about to stop, and so accepts no new clients while its open transactions
+    /// may still commit.
     public var isDraining: Bool { drainsUntil != nil }
 
-    /// Nil while the route is unknown: a restarted agent leaves clients where they are until it knows.
+    /// Returns the route for the proxy, or nil while the route is unknown. After a restart of the agent, nil
+    /// leaves the proxy's previous route in place until the agent knows where the primary is.
     func currentRoute() -> Route? {
         if view.refusesWrites, !drainsForDemotion {
             return .hold(reason: StandbySource.refusal, .standbyCluster)
         }
         let route = routeByPrimary()
-        // A site that is kept closed refuses its clients too, so that they try the other site.
+        // // If `standby_source` says that another site should have the primary, this cluster starts no
+        // primary. Refuse clients as a standby cluster does, so that they try the other site.
         if case .hold = route, let sourceRefusal { return .hold(reason: sourceRefusal, .standbyCluster) }
         if case .hold = route, isWaitingForUpgrade {
             return .hold(reason: "a major upgrade of PostgreSQL is under way", .upgrade)
@@ -26,7 +32,8 @@ extension Node {
         return route
     }
 
-    /// Open sessions may finish their work. Afterwards clients are refused, so that they try the other site.
+    /// Whether the cluster is being demoted to a standby cluster and open sessions may still finish their
+    /// work. After this period, clients are refused, so that they try the other site.
     private var drainsForDemotion: Bool {
         view.isDemoting && (isLeader ? drainsUntil != nil : freshBeacon?.drainMilliseconds != nil)
     }
@@ -49,14 +56,16 @@ extension Node {
             return .hold(reason: "the primary is not accepting clients")
         }
         guard let awaited = awaitedPrimary else { return routeElsewhere() }
-        // The route that the previous agent gave the proxy holds until it expires, and no longer.
+        // // No beacon has arrived since the agent restarted. The proxy keeps the route that it got before
+        // the restart until that route expires, and the route is not extended.
         guard let heard = peers.beacon else { return nil }
         guard hasOpenLineage, !isWaitingForUpgrade, let target = document?.member(awaited),
             let epoch = view.lineage?.epoch
         else {
             return routeElsewhere()
         }
-        // The primary is not open, perhaps because its own agent has restarted too.
+        // // The primary has not announced that it accepts clients, perhaps because its agent has restarted
+        // too. Keep the existing sessions for now, and make new clients wait.
         let drain = heard.beacon.drainMilliseconds
         return .stay(
             epoch: epoch, host: target.address, port: target.postgresPort,
@@ -64,8 +73,11 @@ extension Node {
             isSwitchover: drain != nil)
     }
 
-    /// The primary on record, while this agent has just restarted beside a standby and has not heard yet that
-    /// the primary is open. The proxy may have sessions there.
+    /// The primary named in the cluster's shared state, while this newly started agent waits to hear that the
+    /// primary accepts clients; nil at all other times. The proxy may still have sessions on that primary,
+    /// which should not be closed needlessly.
+    ///
+    /// The wait lasts for at most one lease duration, and applies only if the primary is another member.
     private var awaitedPrimary: MemberID? {
         guard peers.openBeacon == nil, now - startedAt < raft.timings.lease, let primary = document?.primary
         else {
@@ -75,17 +87,21 @@ extension Node {
         return isBystander && (raft.leader == nil || raft.leader == primary.member) ? primary.member : nil
     }
 
-    /// The route by the primary's last open beacon. New clients may connect for one lease after that beacon,
-    /// and sessions stay for `sessionGrace`, unless another member leads.
+    /// Returns the route to a primary on another node, based on the last beacon which said that the primary
+    /// accepts clients.
+    ///
+    /// New clients may connect for one lease duration after that beacon. Existing sessions are kept for a
+    /// further `sessionGrace`, unless another member becomes the Raft leader.
     private func routeElsewhere() -> Route {
         guard let heard = peers.openBeacon, let primary = heard.beacon.primary, primary.member != me,
             let target = document?.member(primary.member),
-            // What a primary of an earlier generation acknowledges is lost.
+            // // Each `matriarch quorum force` starts a new generation. Never route to a primary from an
+            // earlier generation, because the writes that it acknowledges would be lost.
             Generation(of: heard.beacon.term) == Generation(of: raft.term)
         else { return .hold(reason: "no primary is known") }
         let lease = raft.timings.lease
         let epoch = document?.lineage(primary.timeline)?.epoch ?? primary.epoch
-        // A newer term outdates the beacon of an older one.
+        // // A beacon from an older term is no longer valid once a newer term has a leader.
         let counts = heard.beacon.term == raft.term || raft.leader == nil
         if now < heard.at + lease, counts, peers.beacon?.beacon.opened == true {
             return .primary(

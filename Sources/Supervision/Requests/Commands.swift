@@ -1,12 +1,13 @@
 import Consensus
 
-/// Routes an operator's command to the member that handles it, and answers it.
+/// Routes an operator's command to the member that must handle it, and returns the answer to the operator.
 extension Node {
     mutating func take(_ command: Command, _ request: RequestID) {
         switch command {
         case .switchover, .signalSwitchover, .promoteCluster: requests.willBeRepeated(request)
         case .demoteCluster:
-            // A leader of release 0.4 would not answer.
+            // // Refuse the command while members run different releases. A leader that runs release 0.4 does
+            // not know this command, and would never answer.
             if let mixedVersions, !view.refusesWrites { return refuse(request, mixedVersions) }
             requests.willBeRepeated(request)
         default: break
@@ -32,7 +33,7 @@ extension Node {
         emit(.answer(request, answer))
     }
 
-    /// Handles the command here if this node leads, and otherwise forwards it to the leader.
+    /// Handles the command locally if this node is the Raft leader, and otherwise forwards it to the leader.
     mutating func ask(_ command: Command, _ request: RequestID) {
         if isLeader { return answer(request, judge(command)) }
         guard let leader = raft.leader, !isForsaken, duplicates.original == nil, isMember(identity) else {
@@ -49,7 +50,8 @@ extension Node {
         send(.command(id: id, command), to: .member(leader))
     }
 
-    /// Forwards a command about a member's own Postgres to that member, which answers when the work is done.
+    /// Forwards a command that acts on one member's Postgres, such as a restart, to that member. The member
+    /// answers only when it has finished the work.
     private mutating func askMember(_ member: MemberID, _ command: Command, _ request: RequestID) {
         guard document?.member(member) != nil else { return refuse(request, "\(member) is not a member") }
         guard isReachable(member) else { return refuse(request, "\(member) is not reachable") }
@@ -77,6 +79,8 @@ extension Node {
         if let request = requests.answered(id: id) { answer(request, verdict) }
     }
 
+    /// Answers `tryAgain` for forwarded commands that have timed out. The timeout is extended while the
+    /// member that executes a command reports progress.
     mutating func expireCommands() {
         for worker in requests.workers
         where isReachable(worker) && report(of: worker)?.report.isProgressing == true {
@@ -95,7 +99,7 @@ extension Node {
         return answer
     }
 
-    /// Checks whether the command may be carried out now, and begins it.
+    /// Checks whether the command is allowed now, starts it if so, and returns the answer for the operator.
     private mutating func decision(on command: Command) -> CommandAnswer {
         switch (command, document) {
         case (.stop, _): return beginShutdown()

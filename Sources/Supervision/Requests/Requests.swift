@@ -1,9 +1,11 @@
 import Consensus
 
-/// Requests from operators and signals that this node has not finished.
+/// Tracks the unfinished requests that this node has received from operators or through signals: a restart of
+/// Postgres, a shutdown, and commands that were forwarded to other members.
 struct Requests: Sendable {
-    /// A restart of this member's Postgres, which is answered when Postgres is back.
+    /// A requested restart of this member's Postgres. The request is answered when Postgres is running again.
     struct Restart: Sendable {
+        /// Where the answer must be sent: to a local client, or to the member that forwarded the command.
         enum Asker: Hashable, Sendable {
             case request(RequestID)
             case forwarded(UInt64, Channel)
@@ -11,9 +13,11 @@ struct Requests: Sendable {
 
         enum Phase: Sendable { case checkpointing, readyToStop, stopOrdered }
 
-        /// How long the start may take, after the stop's own timeout, before the asker is told to look later.
+        /// The time, in addition to the stop timeout, that a restart may go without progress. After that, the
+        /// requester is told that Postgres is not back yet.
         static let timeout = Duration.seconds(30)
-        /// The asking node waits longer, so that the member's own answer comes first.
+        /// The time, in addition to the stop timeout, that a node waits for the answer to a restart that it
+        /// forwarded. It is longer than `timeout`, so that the restarting member's own answer arrives first.
         static let forwardTimeout = Duration.seconds(60)
 
         let asker: Asker
@@ -22,16 +26,18 @@ struct Requests: Sendable {
         fileprivate(set) var phase: Phase
     }
 
-    /// When this many forwarded commands are waiting, further ones are told to try again.
+    /// The maximum number of forwarded commands that may be waiting for an answer. Further commands get the
+    /// answer `tryAgain`.
     private static let forwardLimit = 64
 
     private(set) var restart: Restart?
-    /// When this node was first told to shut down.
+    /// The time at which this node was first asked to shut down; nil if it has not been asked.
     private(set) var stoppingSince: Instant?
-    /// Commands whose answer another node owes.
+    /// The commands that this node has forwarded to another member and that have not been answered yet.
     private var forwarded: [(request: RequestID, id: UInt64, until: Instant, worker: MemberID?)] = []
     private var nextID: UInt64 = 1
-    /// Requests that the agent repeats after `tryAgain`. It records that answer itself if it gives up.
+    /// The requests that the agent retries automatically after the answer `tryAgain`. `Node` records no event
+    /// for that answer, because the agent records one itself if it stops retrying.
     private var repeated: [RequestID] = []
 
     mutating func willBeRepeated(_ request: RequestID) { repeated.append(request) }
@@ -40,8 +46,10 @@ struct Requests: Sendable {
         repeated.firstIndex(of: request).map { repeated.remove(at: $0) } != nil
     }
 
-    /// - Parameter worker: the member that answers only when its work is done.
-    /// - Returns: the id that the answer will bear; nil when too many commands are waiting.
+    /// Registers a command that is about to be forwarded to another member.
+    ///
+    /// - Parameter worker: The member that executes the command, if it answers only after finishing the work.
+    /// - Returns: The ID that the answer will carry, or nil if too many commands are already waiting.
     mutating func forward(_ request: RequestID, until: Instant, worker: MemberID? = nil) -> UInt64? {
         guard forwarded.count < Self.forwardLimit else { return nil }
         defer { nextID += 1 }
@@ -61,7 +69,7 @@ struct Requests: Sendable {
         }
     }
 
-    /// - Returns: the requests whose answer did not come in time.
+    /// Removes and returns the forwarded requests that were not answered before their deadline.
     mutating func expire(at now: Instant) -> [RequestID] {
         defer { forwarded.removeAll { $0.until <= now } }
         return forwarded.filter { $0.until <= now }.map(\.request)
@@ -74,14 +82,17 @@ struct Requests: Sendable {
 
     mutating func restartProgressed(at now: Instant) { restart?.progressedAt = now }
 
-    /// A checkpoint that failed only makes the stop longer.
+    /// Lets a pending restart proceed to stopping Postgres, if the finished checkpoint began after the
+    /// restart was requested. The checkpoint need not have succeeded, because a failed checkpoint only makes
+    /// the shutdown slower.
     mutating func checkpointEnded(begun: Instant) {
         if let asked = restart, asked.phase == .checkpointing, begun >= asked.since {
             restart?.phase = .readyToStop
         }
     }
 
-    /// - Returns: whether this is the stop that a restart has waited for.
+    /// Notes that the agent has begun to stop Postgres. Returns whether this stop is part of a requested
+    /// restart.
     mutating func stopOrdered() -> Bool {
         guard restart?.phase == .readyToStop, stoppingSince == nil else { return false }
         restart?.phase = .stopOrdered

@@ -1,5 +1,7 @@
 import Consensus
 
+/// The rules of the agent's decision table that carry out a requested restart of Postgres: first a
+/// checkpoint, then the stop.
 extension Rule {
     static let restartCheckpoint = Rule(
         name: "restart-checkpoint", why: "A checkpoint before a restart keeps the shutdown short.",
@@ -23,7 +25,8 @@ extension Rule {
         })
 }
 
-/// Restarts Postgres alone. A primary keeps its role and its lease meanwhile.
+/// Handles an operator's request to restart Postgres while the agent keeps running. A primary keeps its role
+/// and its lease during the restart, so there is no failover.
 extension Node {
     mutating func takeRestart(_ asker: Requests.Restart.Asker) {
         if let why = requests.restart == nil ? refusalToRestart : "another restart is already in progress" {
@@ -35,7 +38,7 @@ extension Node {
         record(.restart, .notice, "Postgres on \(me) is being restarted at an operator's request")
     }
 
-    /// Why the local Postgres must not be restarted now; nil when it may be.
+    /// The reason why the local Postgres must not be restarted now; nil if a restart is allowed.
     var refusalToRestart: String? {
         if view.isWitness { return "a \(settings.member.kindName) runs no Postgres" }
         if isStopping { return "the node is being stopped" }
@@ -51,7 +54,8 @@ extension Node {
         return postgres.state == .standby ? nil : "it is \(postgres.state.rawValue)"
     }
 
-    /// Answers the restart once Postgres is back in its role, or after a time without progress.
+    /// Answers the pending restart request once Postgres is working in its role again. The answer is
+    /// `tryAgain` if the restart has made no progress for too long, or if the node is shutting down.
     mutating func concludeRestart() {
         guard let restart = requests.restart else { return }
         if restart.phase == .stopOrdered, jobs.foreground == nil, isAlive,

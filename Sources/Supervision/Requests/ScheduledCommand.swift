@@ -1,7 +1,10 @@
 public import Consensus
 
-/// A switchover or a restart that waits for its time. The document only keeps it: no rule reads the wall
-/// clock, so the leader's agent watches the time and then gives the command as an operator would.
+/// A switchover or a restart that an operator has scheduled for a later time.
+///
+/// The command is stored in the cluster document (the cluster's shared state). The decision code in `Node`
+/// never reads the wall clock, so the leader's agent watches the time and then submits the command as an
+/// operator would.
 public struct ScheduledCommand: Hashable, Codable, Sendable {
     public enum Kind: String, Hashable, Codable, Sendable {
         case switchover = "switchover"
@@ -9,19 +12,19 @@ public struct ScheduledCommand: Hashable, Codable, Sendable {
     }
 
     public var kind: Kind
-    /// In seconds since 1970.
+    /// The time at which the command is due, in seconds since 1970.
     public var at: Int64
-    /// The target of a switchover, or the member that restarts. Nil: the best candidate, or all members in
-    /// turn.
+    /// The target of the switchover, or the member to restart. Nil means the best candidate for a switchover,
+    /// and a rolling restart of all members for a restart.
     public var member: MemberID?
-    /// The region that a switchover moves the primary to.
+    /// The region to which a switchover moves the primary; nil if no region was requested.
     public var region: String?
 
     public init(_ kind: Kind, at: Int64, member: MemberID?, region: String? = nil) {
         (self.kind, self.at, self.member, self.region) = (kind, at, member, region)
     }
 
-    /// Without the time: "switchover to pg2".
+    /// A description of the command without its time, for example "switchover to pg2".
     public var text: String {
         switch kind {
         case .switchover:
@@ -30,18 +33,21 @@ public struct ScheduledCommand: Hashable, Codable, Sendable {
         }
     }
 
-    /// A cluster keeps one switchover, one rolling restart, and one restart for each member.
+    /// Returns whether this command and `other` cannot both be scheduled. A cluster allows one scheduled
+    /// switchover, one rolling restart, and one restart for each member.
     fileprivate func competes(with other: ScheduledCommand) -> Bool {
         kind == other.kind && (kind == .switchover || member == other.member)
     }
 }
 
+/// A request to change the cluster's list of scheduled commands.
 public enum ScheduleChange: Hashable, Codable, Sendable {
     case add(command: ScheduledCommand)
-    /// Ends the scheduled commands of a kind: those of `member`, or all.
+    /// Cancels the scheduled commands of the given kind: those for `member`, or all of them if `member` is
+    /// nil.
     case abort(kind: ScheduledCommand.Kind, member: MemberID?)
-    /// Takes a command that is due out of the document. Only one agent's request is accepted, so the command
-    /// runs once at most.
+    /// Removes a command that is due from the list, so that the requesting agent can run it. Only the first
+    /// such request is accepted, which ensures that the command runs at most once.
     case take(command: ScheduledCommand)
 }
 

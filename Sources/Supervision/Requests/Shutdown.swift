@@ -1,5 +1,7 @@
 import Consensus
 
+/// The rules of the agent's decision table for a planned shutdown of this node. The node switches over if it
+/// is the primary, stops Postgres, resigns as Raft leader, and then exits.
 extension Rule {
     static let stoppedWithoutGuard = Rule(
         name: "stopped-without-guard",
@@ -64,8 +66,11 @@ extension Node {
         return CommandAnswer(verdict: .accepted)
     }
 
-    /// Without a report from the guard: no postmaster was seen since the guard was lost, and the agent kills
-    /// any leftover processes. That is no ground to release a lease, so a held lease runs out.
+    /// Whether a probe has found Postgres stopped since contact with the guard (the parent process of
+    /// Postgres) was lost. The agent kills any leftover Postgres processes.
+    ///
+    /// This evidence is enough to let the agent exit, but not to give up the primary's lease early. A lease
+    /// that this node holds is left to expire.
     fileprivate var isPostgresGone: Bool {
         guard let report = postgres.report, report.takenAt >= fence.lostAt ?? startedAt else {
             return false
@@ -73,14 +78,16 @@ extension Node {
         return report.state == .stopped || report.state == .absent
     }
 
-    /// The last step of a planned stop, once Postgres is dead.
+    /// The next action of a planned shutdown after Postgres has stopped: cancel any running operation, wait
+    /// until the agent's state is saved, and then exit.
     var farewell: Action {
         if let work = jobs.foreground {
             return work.isCancelled
                 ? .wait("the agent is \(work.order.kind.activity)")
                 : .cancelOrder("the node is being stopped")
         }
-        // An unwritable disk does not block the exit: state that is not on disk was never sent to a peer.
+        // // The agent exits even if it cannot write its state to disk. That is safe because state is never
+        // sent to another member before it is on disk.
         return store.ledger.isClean || store.isUnwritable
             ? .exit : .wait("the agent is saving its state in state_directory before it exits")
     }
