@@ -1,4 +1,5 @@
-/// A Postgres transaction ID. IDs wrap around: the later of two is less than half the range ahead.
+/// A 32-bit Postgres transaction ID, such as the `catalog_xmin` of a replication slot. IDs wrap around, so an
+/// ID counts as later than another if it is ahead by less than half of the 32-bit range.
 public struct TransactionID: Hashable, Codable, Sendable, CustomStringConvertible {
     public var number: UInt32
 
@@ -25,23 +26,27 @@ public struct TransactionID: Hashable, Codable, Sendable, CustomStringConvertibl
     }
 }
 
-/// A logical replication slot, as its Postgres reports it.
+/// The state of one logical replication slot, as Postgres reports it.
 public struct LogicalSlot: Hashable, Codable, Sendable {
     public var name: String
     public var database: String
     public var plugin: String
-    /// The consumer has confirmed everything before this LSN.
+    /// The slot's `confirmed_flush_lsn`. The consumer has confirmed all changes before this LSN.
     public var confirmed: LSN
-    /// Decoding needs the catalogs as this transaction saw them, and later ones.
+    /// The slot's `catalog_xmin`. Decoding needs the catalog rows that are visible to this transaction and to
+    /// later ones.
     public var catalogXmin: TransactionID
-    /// The slot's WAL was removed, so no consumer can read from it any more.
+    /// Whether WAL that the slot needs was removed, so that no consumer can read from the slot any more.
     public var isLost: Bool
-    /// On a standby: set when the slot is a slot copy; nil for a slot that the agent does not manage.
+    /// On a standby: the state of this slot as the agent's copy of a slot on the primary. Nil for a slot that
+    /// the agent does not manage.
     public var copy: SlotCopy?
-    /// The slot's options; nil from an agent of release 0.2.
+    /// Whether the slot has the `two_phase` option; nil in reports from an agent of release 0.2.
     public var isTwoPhase: Bool?
+    /// Whether the slot has the `failover` option; nil in reports from an agent of release 0.2.
     public var isFailover: Bool?
-    /// On a standby: only Postgres's slot synchronization can advance or drop it.
+    /// On a standby: whether the slot is marked as `synced`. Only Postgres's own slot synchronization can
+    /// advance or drop a synced slot.
     public var isSynced: Bool?
 
     public init(
@@ -58,32 +63,38 @@ public struct LogicalSlot: Hashable, Codable, Sendable {
     }
 }
 
-/// What a standby knows of its copy of a slot.
+/// What a standby records about its copy of one of the primary's logical slots.
 public struct SlotCopy: Hashable, Codable, Sendable {
-    /// The primary's era in which vacuum cannot have removed catalog rows that the slot copy needs; nil until
-    /// that is certain.
+    /// The run of the primary (see `SlotReport.era`) during which this copy was proven safe, meaning that
+    /// vacuum cannot have removed catalog rows that the copy needs. Nil while the copy is not proven.
     public var provenIn: String?
 
     public init(provenIn: String?) { self.provenIn = provenIn }
 }
 
-/// The slots of one Postgres at one moment.
+/// A snapshot of the replication slots of one Postgres instance. The primary also sends this report to the
+/// other members in its heartbeats.
 public struct SlotReport: Hashable, Codable, Sendable {
-    /// On a primary: changes with each start of Postgres and each timeline. Physical slots are known to have
-    /// held catalog rows without a break only within one era. Nil on a standby.
+    /// On a primary: an identifier that changes with each start of Postgres and with each new timeline. Only
+    /// while it stays the same are the physical slots known to have retained catalog rows without a gap. Nil
+    /// on a standby.
     public var era: String?
     /// On a primary: the `catalog_xmin` of each standby's physical slot.
     public var held: [HeldCatalog]
     public var logical: [LogicalSlot]
-    /// On a primary: where its oldest WAL begins; nil from an agent that does not report it.
+    /// On a primary: the LSN at which its oldest remaining WAL begins; nil from an agent that does not report
+    /// this LSN.
     public var oldestLog: LSN?
-    /// On a standby: `sync_replication_slots` is on.
+    /// On a standby: whether `sync_replication_slots` is on.
     public var syncsSlots: Bool?
-    /// In a beacon: grows with each change of the list. Without an era the beacon repeats only this.
+    /// In a heartbeat: the version number of the slot list, which increases with each change of the list. A
+    /// report without an `era` contains no slots, and only confirms that this version is still current.
     public var revision: UInt64?
-    /// In a beacon: the failover slots. They are not in `logical`, as release 0.2 cannot carry them.
+    /// In a heartbeat: the slots that have the `failover` option; nil if there are none. They are kept out of
+    /// `logical`, because agents of release 0.2 cannot keep copies of them.
     public var failover: [LogicalSlot]?
-    /// In a beacon: the names of the slots past `SlotList.limit`.
+    /// In a heartbeat: the names of the slots that standbys do not copy, because the primary has more than
+    /// `SlotList.limit` slots. Nil if all slots are copied.
     public var uncarried: [String]?
 
     public init(era: String?, held: [HeldCatalog] = [], logical: [LogicalSlot] = []) {
@@ -93,6 +104,8 @@ public struct SlotReport: Hashable, Codable, Sendable {
     }
 }
 
+/// The `catalog_xmin` of one physical slot on the primary. Vacuum keeps the catalog rows from this
+/// transaction on, for the standby that uses the slot.
 public struct HeldCatalog: Hashable, Codable, Sendable {
     public var slot: String
     public var xmin: TransactionID
@@ -103,16 +116,18 @@ public struct HeldCatalog: Hashable, Codable, Sendable {
     }
 }
 
-/// One round of maintenance of the local replication slots (protocol: Slots).
+/// The work for one run of the periodic maintenance of the local replication slots (protocol: Slots).
 public struct SlotCare: Hashable, Codable, Sendable {
-    /// How far to advance a slot copy. That takes a session in the slot's database.
+    /// A request to advance a standby's copy of a logical slot to the LSN `to`. The request names the slot's
+    /// database, because advancing needs a session in that database.
     public struct Advance: Hashable, Codable, Sendable {
         public var slot: String
         public var database: String
         public var to: LSN
     }
 
-    /// The proof to record for a slot copy.
+    /// A request to set `SlotCopy.provenIn` for one slot copy, which records the copy as proven safe or as
+    /// unproven.
     public struct Mark: Hashable, Codable, Sendable {
         public var slot: String
         public var provenIn: String?
@@ -123,32 +138,38 @@ public struct SlotCare: Hashable, Codable, Sendable {
         }
     }
 
-    /// A standby that streams, by its physical slot.
+    /// A standby that streams from the primary, identified by the name of its physical slot.
     public struct Standby: Hashable, Codable, Sendable {
         public var slot: String
         public var mayLead: Bool
     }
 
     public var physical: [SlotGoal]
-    /// At the primary: the standbys that `synchronized_standby_slots` may name.
+    /// On the primary: the standbys that may be listed in `synchronized_standby_slots`.
     public var standbys: [Standby] = []
     public var advance: [Advance] = []
-    /// Slot copies to drop, such as those whose original is gone. A slot that is not a copy is never dropped.
+    /// The names of the slot copies to drop, for example because the primary has dropped the original. A slot
+    /// that is not one of the agent's copies is never dropped.
     public var drop: [String] = []
     public var marks: [Mark] = []
-    /// The standby withdraws its feedback for a moment, so that the primary accepts an older `catalog_xmin`.
+    /// Whether the standby turns `hot_standby_feedback` off for a moment, so that the primary accepts an
+    /// older `catalog_xmin` from it.
     public var renewsFeedback = false
-    /// Nil leaves the hold as it is, or absent.
+    /// Whether to retain or to release the WAL that may not be archived yet. Nil leaves the current
+    /// retention, if any, unchanged.
     public var archiveHold: ArchiveHold?
-    /// This standby leads a standby cluster, and tells where its WAL begins as a primary does.
+    /// Whether to report the LSN at which the oldest local WAL begins, as a primary does. It is set on the
+    /// leader of a standby cluster, from which the other members stream.
     public var findsOldestWAL = false
-    /// The source has followed this cluster before. Its slot of that time is dropped, and none is synced.
+    /// Whether this cluster was demoted, and follows a site that was its standby cluster. If so, the slot
+    /// through which that site replicated is dropped, and Postgres's slot synchronization is turned off.
     public var isDemoted = false
 
     public init(_ physical: [SlotGoal]) { self.physical = physical }
 }
 
-/// The primary's slots to copy to this standby's disk. The next start of Postgres loads them.
+/// A request to copy the files of the named logical slots from the primary to this standby's disk. Postgres
+/// loads the copies at its next start.
 public struct SlotFetchPlan: Hashable, Codable, Sendable {
     public var source: Upstream
     public var slots: [String]

@@ -1,11 +1,14 @@
 import Consensus
 
-/// How far another member has got. The physical slot kept for that member may release earlier WAL.
+/// The target position of the physical replication slot that this member keeps for another member, the slot's
+/// owner. The slot need not retain WAL that its owner already has.
 public struct SlotGoal: Hashable, Codable, Sendable {
     public var slot: String
-    /// Nil while the member's position is unknown or on another timeline. The slot then stays where it is.
+    /// The LSN up to which the slot's owner has the WAL. Nil while the owner's position is unknown or on
+    /// another timeline, in which case the slot is not advanced.
     public var reached: LSN?
-    /// The member streams from another upstream, so the slot need not keep rows for its queries.
+    /// Whether the slot's owner streams from a server other than this one. If so, the slot need not hold back
+    /// vacuum for the owner's queries.
     public var streamsElsewhere = false
 }
 
@@ -27,12 +30,13 @@ extension Rule {
     }
 }
 
-/// Every data member keeps a physical slot for every other, so that after a failover the standbys find the
-/// WAL that they need on the new primary (protocol: Slots).
+/// Every data member keeps a physical slot for every other data member. After a failover, the new primary
+/// therefore still has the WAL that the standbys need (protocol: Slots).
 ///
-/// On the primary, walsenders advance the slots. On a standby the agent advances them.
+/// On the primary, the walsenders advance the slots. On a standby, the agent advances them periodically.
 extension Node {
-    /// The interval between two rounds. A standby keeps at most one round's WAL longer than needed.
+    /// The normal interval between two runs of slot maintenance. A standby retains WAL for about this much
+    /// longer than the other members need it.
     static let slotRound = Duration.seconds(10)
 
     fileprivate var isSlotRoundDue: Bool {
@@ -51,7 +55,8 @@ extension Node {
 
     var slotGoals: [SlotGoal] {
         slotOwners.map { owner in
-            // A member whose data is not valid yet streams from the primary, never from a relay.
+            // A member whose data is not valid yet always streams from the primary, never from a cascading
+            // standby (relay).
             let isValid = report(of: owner.id)?.report.dataState == .valid
             let relay = isValid ? document?.relay(for: owner)?.id : nil
             let source = relay ?? document?.primary?.member
@@ -61,7 +66,9 @@ extension Node {
         .sorted { $0.slot < $1.slot }
     }
 
-    /// How much of the local timeline another member holds. LSNs of other timelines are not comparable.
+    /// Returns the LSN up to which the member `sibling` has the WAL, capped at the local replay position.
+    /// Returns nil if that member's position is unknown or on another timeline, because LSNs of different
+    /// timelines are not comparable.
     private func reached(by sibling: MemberID) -> LSN? {
         guard let mine = postgres.report?.position,
             let replayed = postgres.report?.replayed ?? postgres.report?.position?.lsn,

@@ -1,15 +1,17 @@
 import Consensus
 
-/// The primary's logical slots, as the other members are told of them (protocol: Logical slots).
+/// The list of the primary's logical replication slots, as another member has received it. Standbys keep
+/// copies of these slots, and compare their copies with this list (protocol: Logical slots).
 public struct SlotList: Hashable, Codable, Sendable {
-    /// Standbys carry at most this many slots, the first by name.
+    /// The maximum number of slots that standbys copy. If the primary has more, the first slots in name order
+    /// are copied.
     public static let limit = 256
-    /// The size limit of a list of names in a message or an event.
+    /// The maximum size, in bytes, of a list of slot names in a message or an event.
     static let nameBytes = 8192
 
-    /// Here `logical` includes the failover slots.
+    /// The report that the primary sent, with its failover slots merged into `report.logical`.
     private(set) var report: SlotReport
-    /// The timeline that the positions lie on.
+    /// The timeline to which the slots' LSNs belong; nil if the primary's message named no timeline.
     public let timeline: Timeline?
     private var byName: [String: LogicalSlot]
 
@@ -21,12 +23,14 @@ public struct SlotList: Hashable, Codable, Sendable {
         byName = report.logical.byName
     }
 
-    /// The original of a slot copy; nil when it was dropped, or created again as a different slot.
+    /// Returns the primary's slot of which `copy` is a standby's copy. Returns nil if the primary has dropped
+    /// the slot, or has created a different slot with the same name.
     func original(of copy: LogicalSlot) -> LogicalSlot? {
         byName[copy.name].flatMap { $0.isSame(as: copy) ? $0 : nil }
     }
 
-    /// An agent of release 0.2 does not list failover slots.
+    /// Whether `copy` is a failover slot and this list comes from an agent of release 0.2. That release does
+    /// not list failover slots, so their absence from the list does not mean that they were dropped.
     func omits(_ copy: LogicalSlot) -> Bool { report.revision == nil && copy.isFailover == true }
 
     func without(_ names: [String]) -> SlotList {
@@ -36,7 +40,9 @@ public struct SlotList: Hashable, Codable, Sendable {
         return list
     }
 
-    /// The work that makes the slot copies of a standby that is being promoted match this list.
+    /// Returns the work that makes the slot copies of a standby match this list when the standby is promoted.
+    /// A copy is dropped if it has lost its WAL or is not listed, and is advanced if it is behind the listed
+    /// position.
     public func care(atPromotionOf copies: [LogicalSlot]) -> SlotCare {
         var care = SlotCare([])
         for copy in copies where copy.copy != nil && !omits(copy) {
@@ -51,7 +57,8 @@ public struct SlotList: Hashable, Codable, Sendable {
         return care
     }
 
-    /// The names that fit into a message, and then how many were left out.
+    /// Returns as many of `names` as fit into `nameBytes`. If any names are left out, a last entry such as
+    /// "(3 more)" gives their number.
     public static func abridged(_ names: [String]) -> [String] {
         var bytes = 0
         let shown = names.prefix { name in
@@ -62,16 +69,20 @@ public struct SlotList: Hashable, Codable, Sendable {
     }
 }
 
-/// What the primary remembers of the list that it sends.
+/// The primary's record of the slot list that it sends to the other members. Each change of the list gets a
+/// new revision number.
 struct SlotTelling: Sendable {
-    /// In the form that is sent.
+    /// The current slot list in the form that is sent; nil before the slots were first listed.
     private(set) var report: SlotReport?
     private(set) var revision: UInt64 = 0
-    /// The revision that a standby must have before its report can show that it carries all slots.
+    /// The latest revision that required new work from the standbys, for example because a slot was added. A
+    /// standby's claim to have copies of all slots counts only if the standby has received at least this
+    /// revision.
     private(set) var grownAt: UInt64 = 0
     private var slots: [String: LogicalSlot] = [:]
 
-    /// Revisions grow across terms, so that no two lists have the same one.
+    /// Makes `found` the list to send, with a new revision if the list has changed. The upper 32 bits of a
+    /// revision hold the Raft term, so the lists of different primaries never have the same revision.
     mutating func tell(_ found: SlotReport, term: Term) {
         var next = found
         let carried = found.logical.prefix(SlotList.limit)
@@ -91,7 +102,11 @@ struct SlotTelling: Sendable {
         (report, slots) = (next, Array(carried).byName)
     }
 
-    /// A round that ran beside the stop may have seen later positions, and a slot must not seem to move back.
+    /// Makes `found`, the slots that the stopped primary has left on disk, the list to send.
+    ///
+    /// A query that ran during the shutdown may have seen later positions than those on disk. Each slot gets
+    /// the later of the two positions, because standbys treat a slot that moves backwards as dropped and
+    /// created again.
     mutating func tellFinal(_ found: SlotReport, term: Term) {
         var final = found
         for (index, slot) in found.logical.enumerated() where found.era == report?.era {
@@ -102,10 +117,12 @@ struct SlotTelling: Sendable {
     }
 }
 
-/// How the slot list gets from the primary to the other members. Heartbeats carry the list until every
-/// reachable member has it, and then only its revision.
+/// These properties pass the slot list from the primary to the other members. The list travels in the beacon,
+/// which is the primary's status in each Raft heartbeat. Once every reachable member has the list, the beacon
+/// contains only the list's revision.
 extension Node {
-    /// For the beacon of a primary that writes.
+    /// The slot report that a running primary puts into its heartbeats: the full list, or only its revision
+    /// if every reachable member has the list. Nil until the slots have been listed.
     var slotsToTell: SlotReport? {
         guard let own = slots.own, let whole = slots.telling.report else { return nil }
         guard !own.logical.isEmpty, let document else { return whole }
@@ -114,16 +131,19 @@ extension Node {
                 || report(of: member.id)?.report.heardSlots == whole.revision
         }
         guard isKnown else { return whole }
-        // Without an era, an agent of release 0.2 does not take the brief report for an empty list.
+        // The brief report has no `era`, so that an agent of release 0.2 ignores the report and does not
+        // mistake it for an empty slot list.
         var brief = SlotReport(era: nil)
         (brief.revision, brief.oldestLog) = (whole.revision, whole.oldestLog)
         return brief
     }
 
-    /// For the beacon that ends a switchover: the slots as Postgres left them.
+    /// The slots as the primary's Postgres left them at its shutdown, for the last message of a switchover.
+    /// Nil unless the primary has stopped and its slots were read.
     var finalSlots: SlotReport? { slots.isFinal ? slots.telling.report : nil }
 
-    /// The primary's slots, when its fresh beacon says that they are as last heard.
+    /// The last slot list received from the primary, provided that a recent heartbeat confirms that the list
+    /// is still current. Otherwise nil.
     var currentSlots: SlotList? {
         guard let told = freshBeacon?.slots, let list = slots.heard, told.revision == list.report.revision,
             told.revision != nil || told.era != nil
@@ -131,7 +151,9 @@ extension Node {
         return list
     }
 
-    /// The last primary's slots, if the local WAL is on that primary's timeline.
+    /// The former primary's slot list, which this standby applies when it is promoted. Slots that were
+    /// created again at an earlier position are left out. Nil if no list was received, or if the local WAL is
+    /// on another timeline than the list.
     var slotsToInherit: SlotList? {
         guard let list = slots.heard, list.timeline == postgres.report?.position?.timeline else { return nil }
         return list.without(slots.replaced)
@@ -143,7 +165,9 @@ extension [LogicalSlot] {
 }
 
 extension LogicalSlot {
-    /// Whether both slots decode the same changes from a given position on. Release 0.2 reports no options.
+    /// Whether this slot and `other` would decode the same changes from a given position on: their name,
+    /// database, plugin and options are equal. An unknown option counts as equal, because agents of release
+    /// 0.2 report no options.
     func isSame(as other: LogicalSlot) -> Bool {
         func agree(_ a: Bool?, _ b: Bool?) -> Bool { a == nil || b == nil || a == b }
         return name == other.name && database == other.database && plugin == other.plugin

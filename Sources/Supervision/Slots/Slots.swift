@@ -1,72 +1,99 @@
 import Consensus
 
-/// What a node remembers of replication slots between two rounds (protocol: Logical slots).
+/// What an agent remembers about logical replication slots between two "rounds", the periodic runs of slot
+/// maintenance (protocol: Logical slots).
+///
+/// A standby keeps a copy of each of the primary's logical slots. A copy is "proven" once it is certain that
+/// vacuum has removed no catalog rows that the copy needs. A proof is valid for one "era", which is one run
+/// of the primary's Postgres on one timeline.
 struct Slots: Sendable {
+    /// A slot of the primary for which this standby must load a copy, and the time when the standby first
+    /// noticed that.
     struct Missing: Hashable, Sendable {
         let slot: String
         let since: Instant
     }
 
-    /// A slot copy is proven once it needs no catalog row older than `xmin`. That is what the primary's own
-    /// slot needed when the primary first kept rows for this standby.
+    /// The condition under which a slot copy is proven safe: its `catalog_xmin` must reach `xmin`. The value
+    /// `xmin` is the `catalog_xmin` that the original slot had when the primary was first seen to retain
+    /// catalog rows for this standby.
     struct Proof: Hashable, Sendable {
         let slot: String
         let era: String
         let xmin: TransactionID
     }
 
-    /// The least time between two rounds, used while a member that may lead lacks a slot.
+    /// The minimum interval between two runs of slot maintenance. It applies while work is urgent, for
+    /// example while a failover candidate lacks a copy of a slot.
     static let hastyRound = Duration.seconds(2)
-    /// The least time between two starts of one standby's Postgres for the sake of slots.
+    /// The minimum interval between two restarts of a standby's Postgres that are made to load or drop slots.
     static let loadInterval = Duration.seconds(60)
-    /// The wait after a fetch that brought nothing. Usually the slot's consumer is far behind then.
+    /// The delay before the next attempt after copying slots from the primary has failed. The usual cause of
+    /// a failure is that the slot's consumer is far behind.
     private static let refetchInterval = Duration.seconds(300)
-    /// A slot copy whose decoding begins far back is decoded from there in each round. Rounds take at most a
-    /// tenth of the time, but the pause between two is never longer than this.
+    /// The upper limit of the pause after a slow run of slot maintenance.
+    ///
+    /// A run is slow if a slot copy's `restart_lsn` is far back, because each run decodes the WAL from that
+    /// LSN. The pause is nine times as long as the run, up to this limit, so that maintenance takes about a
+    /// tenth of the time.
     private static let longestRoundPause = Duration.seconds(300)
 
-    /// The slots here, by the last round; nil before the first round after a start of Postgres.
+    /// The local slots, as the last maintenance run found them. Nil after a start of Postgres until the first
+    /// run has finished.
     private(set) var own: SlotReport?
-    /// The primary's slots, as last heard.
+    /// The latest slot list received from the primary; nil if none was received.
     private(set) var heard: SlotList?
-    /// Slots that the primary created again at an earlier position. Their copies would skip rows.
+    /// The names of the slots that the primary has dropped and created again at an earlier position. The
+    /// local copies of these slots are ahead of the new slots, so a consumer of a copy would miss rows.
     private(set) var replaced: [String] = []
-    /// The slots in `heard` that have no proven copy in `own`.
+    /// The names of the primary's slots for which this standby has no copy that is proven safe. A long list
+    /// is abridged.
     private(set) var unprotected: [String] = []
-    /// Copies in `own` that are of no use any more, and that the agent can drop.
+    /// The names of the local slot copies that are no longer usable, and that the agent can drop.
     private(set) var obsolete: [String] = []
     private(set) var missing: [Missing] = []
     private(set) var proofs: [Proof] = []
-    /// Whether `missing` and `proofs` take `own` and `heard` into account.
+    /// Whether `missing` and `proofs` have been recomputed since the last change of `own` or `heard`.
     private var isReconciled = false
-    /// The primary's era, as last heard, and since when proofs are made against it.
+    /// The primary's current era (one run of its Postgres on one timeline), as last received; nil if none was
+    /// received.
     private var era: String?
+    /// The time since which the slot copies have had to be proven again, because of a new era or a reset of
+    /// `hot_standby_feedback`.
     private(set) var eraSince = Instant.zero
-    /// Since when a copy needs older catalog rows than the primary keeps for this standby.
+    /// The time since which some slot copy has needed older catalog rows than the primary retains for this
+    /// standby; nil if no copy does.
     private(set) var unheldSince: Instant?
-    /// When the feedback was last renewed, and what the primary kept until then.
+    /// The time of the last reset of this standby's `hot_standby_feedback`, and the `catalog_xmin` that the
+    /// primary held for the standby before the reset. Nil if there was no reset.
     private(set) var renewal: (at: Instant, held: TransactionID)?
-    /// Logical slots were seen here or on the primary, so a round follows each start at once.
+    /// Whether any logical slot has been seen on this member or on the primary. If so, slot maintenance runs
+    /// immediately after each start of Postgres.
     private(set) var areKnown = false
-    /// Slot copies that are on disk, ready for the next start of Postgres.
+    /// The names of the slots whose copies are on disk, ready to be loaded at the next start of Postgres.
     private(set) var fetched: [String] = []
     private(set) var nextFetch = Instant.zero
     private(set) var nextRound = Instant.zero
     private(set) var roundBeganAt: Instant
 
-    /// On the primary: the list that is sent to the others, and whether it is from a stopped Postgres.
+    /// On the primary: the slot list that is sent to the other members.
     private(set) var telling = SlotTelling()
+    /// Whether the list in `telling` is final, because it shows the slots as the primary's Postgres left them
+    /// at its shutdown.
     private(set) var isFinal = false
-    /// When the last round that listed the slots began, and `PostgresReport.slotDigest` at that time.
+    /// The start time of the last maintenance run that succeeded in listing the slots.
     private(set) var listedAt = Instant.zero
+    /// The value of `PostgresReport.slotDigest` at `listedAt`. A different digest shows that a slot has
+    /// changed since then.
     private(set) var listedDigest: String?
-    /// The digest when the last round began, and the standbys that the round was given.
+    /// The value of `PostgresReport.slotDigest` when the latest maintenance run began.
     private var roundDigest: String?
+    /// The standbys that the latest maintenance run was allowed to list in `synchronized_standby_slots`.
     private(set) var roundStandbys: [SlotCare.Standby] = []
 
     init(now: Instant) { roundBeganAt = now }
 
-    // MARK: the local Postgres
+    // MARK: Changes of the local Postgres
 
     mutating func postgresDied() { found(nil) }
 
@@ -81,7 +108,9 @@ struct Slots: Sendable {
         (areKnown, telling) = (before.areKnown, before.telling)
     }
 
-    /// - Parameter final: the slots as a primary left them at its stop.
+    /// Publishes the final slot list after the primary's Postgres has stopped.
+    ///
+    /// - Parameter final: the slots as the primary left them at its shutdown. If it is nil, nothing changes.
     mutating func postgresStopped(leaving final: SlotReport?, term: Term) {
         guard let final else { return }
         telling.tellFinal(final, term: term)
@@ -116,7 +145,7 @@ struct Slots: Sendable {
 
     mutating func stoppingToDrop(at now: Instant) { nextFetch = now + Self.loadInterval }
 
-    // MARK: the primary's list
+    // MARK: The primary's slot list
 
     mutating func heard(_ beacon: Beacon) {
         guard let told = beacon.slots, told.era != nil else { return }
@@ -124,7 +153,8 @@ struct Slots: Sendable {
         let list = SlotList(told, timeline: beacon.primary?.timeline ?? beacon.final?.timeline)
         if list == heard { return }
         if let known = heard, known.report.era == told.era {
-            // While Postgres runs a slot never moves back: this one was created again, as a copy of another.
+            // A slot never moves backwards while Postgres runs. A slot that appears to do so was dropped and
+            // created again, as a copy of another slot.
             for slot in list.report.logical where !replaced.contains(slot.name) {
                 guard let before = known.original(of: slot), before.confirmed > slot.confirmed else {
                     continue
@@ -136,9 +166,10 @@ struct Slots: Sendable {
         compare()
     }
 
-    /// Notes since when slots are missing here, and what their copies must reach to be proven.
+    /// Compares the local slots with the primary's list `theirs`. Records since when each slot has been
+    /// missing, and which `catalog_xmin` each copy must reach to be proven safe.
     ///
-    /// - Parameter held: the `catalog_xmin` that the primary holds for this standby.
+    /// - Parameter held: the `catalog_xmin` of this standby's physical slot on the primary.
     mutating func reconcile(with theirs: SlotList, era: String, held: TransactionID?, at now: Instant) {
         if self.era != era { (self.era, eraSince) = (era, now) }
         areKnown = areKnown || !theirs.report.logical.isEmpty
@@ -152,8 +183,9 @@ struct Slots: Sendable {
         missing = absent.map { Missing(slot: $0, since: since[$0] ?? now) }
         fetched.removeAll { !absent.contains($0) }
 
-        // From the moment when the primary keeps rows for a copy, vacuum removes none that the copy needs.
-        // Before that it removed only rows that the primary's own slot did not need any more.
+        // Once the primary retains catalog rows for a copy, vacuum removes no row that the copy needs. Before
+        // that moment, vacuum removed only rows that the original slot did not need any more. So the copy is
+        // safe when it reaches the `catalog_xmin` that the original had at that moment.
         let known = Dictionary(proofs.filter { $0.era == era }.map { ($0.slot, $0) }) { first, _ in first }
         proofs = own.logical.compactMap { copy in
             guard copy.copy != nil, let held, copy.catalogXmin.isAtLeast(held),
@@ -165,7 +197,8 @@ struct Slots: Sendable {
         unheldSince = held != nil && proofs.count < usable ? unheldSince ?? now : nil
     }
 
-    /// This member may not lead, so it misses no slot.
+    /// Clears the list of missing slots. It is called on a member that may not be promoted, and so needs no
+    /// slot copies.
     mutating func notCarrying() { (missing, isReconciled) = ([], false) }
 
     private mutating func found(_ report: SlotReport?) {
@@ -173,7 +206,8 @@ struct Slots: Sendable {
         compare()
     }
 
-    /// Runs once for each change of `own` or `heard`, because the rules ask for its results at every step.
+    /// Recomputes `obsolete` and `unprotected` after a change of `own` or `heard`. The results are stored
+    /// because the agent's rules read them on every event.
     private mutating func compare() {
         isReconciled = false
         guard let heard else { return }
@@ -201,8 +235,11 @@ struct Slots: Sendable {
 }
 
 extension SlotReport {
-    /// Whether only a restart can pass this slot copy between the agent and Postgres's slot synchronization.
-    /// A synced copy stands still while synchronization is off. An unsynced one makes it fail while it is on.
+    /// Whether the `synced` mark of the slot copy `slot` disagrees with `sync_replication_slots`, which only
+    /// a restart of Postgres can repair.
+    ///
+    /// A copy that is marked as synced cannot advance while Postgres's slot synchronization is off. An
+    /// unmarked copy of a failover slot makes the synchronization fail while it is on.
     fileprivate func isStuck(_ slot: LogicalSlot) -> Bool {
         slot.copy != nil && (slot.isSynced == true) != (syncsSlots == true && slot.isFailover == true)
     }

@@ -1,6 +1,8 @@
 import Consensus
 
-// A demoted cluster drops the slots that Postgres has synced (protocol: Standby clusters).
+// A cluster that was demoted to a standby cluster must drop its old logical slots. Postgres refuses to drop a
+// slot that its own slot synchronization has marked as `synced`, so the members restart Postgres, one at a
+// time, to remove that mark (protocol: Standby clusters).
 
 extension Rule {
     static let releaseSyncedSlots = Rule(
@@ -15,18 +17,26 @@ extension Rule {
 }
 
 extension Node {
-    /// Synchronization is off, so the next start of Postgres removes the mark from its synced slots.
+    /// Whether this member of a demoted cluster still has slots that are marked as `synced`, although
+    /// `sync_replication_slots` is off. The next start of Postgres removes the mark, and the slots can then
+    /// be dropped.
     var hasSlotsToRelease: Bool {
         guard followsAfterDemotion, let own = slots.own, own.syncsSlots != true else { return false }
         return own.logical.contains { $0.isSynced == true }
     }
 
+    /// Whether this member asks the Raft leader for permission to restart Postgres, in order to remove the
+    /// `synced` mark from its slots.
     var asksToReleaseSlots: Bool {
         hasSlotsToRelease && now >= slots.nextFetch && isStreaming && !isPaused && !isReplayPaused
     }
 
-    /// On the leader: the member that may restart. One at a time, and last the leader, from which the others
-    /// stream. A member that does not stream delays nobody, since the slots hold back the source's vacuum.
+    /// On the Raft leader: the member that may restart Postgres to remove the `synced` mark from its slots;
+    /// nil if no member may do so now.
+    ///
+    /// Members restart one at a time. The leader is last, because the others stream from it. A member that is
+    /// running but not streaming does not delay the restarts, because the remaining slots hold back vacuum in
+    /// the source cluster.
     var slotReleaser: MemberID? {
         guard followsAfterDemotion, jobs.foreground == nil else { return nil }
         let others = peers.reports.filter {

@@ -1,7 +1,8 @@
 import Consensus
 
-// A demoted cluster stops its primary, waits for the promotion of its source, and then becomes a standby
-// cluster (protocol: Standby clusters).
+// This file has the rules for demoting a whole cluster. A demoted cluster stops its primary, waits until the
+// other site (its future source) is promoted, and then follows that site as a standby cluster (protocol:
+// Standby clusters).
 
 extension Rule {
     static let demotionCheckpoint = Rule(
@@ -77,26 +78,31 @@ extension Rule {
         })
 }
 
-/// What a leader has done towards a demotion in its term.
+/// The progress that the Raft leader has made with a demotion of the cluster during its current term.
 struct DemotionRun: Sendable {
-    /// What shortens the stop, and how the command tells of it.
+    /// A preparatory step that shortens the shutdown of the primary. The raw value is the progress message
+    /// that `matriarch cluster demote` prints.
     enum Step: String {
         case checkpoint = "running a checkpoint; clients can still write"
         case endIdle = "terminating idle sessions; clients can still write"
     }
 
-    /// An older checkpoint is repeated.
+    /// The maximum age of the preparatory checkpoint. If the checkpoint is older, it is run again before the
+    /// primary stops.
     private static let freshness = Duration.seconds(5)
 
     private(set) var due: Step?
     private var last: (step: Step, endedAt: Instant)?
+    /// Whether the checkpoint found so many idle sessions that they should be terminated before the shutdown.
     private var isCrowded = false
-    /// Since when the committed document has had the demotion.
+    /// The time when this leader first saw the demotion in the committed cluster state; nil while the cluster
+    /// is not demoted.
     private(set) var since: Instant?
-    /// The last plan or refusal of this leader has told the operator that writes are given up.
+    /// Whether this leader's last answer to `matriarch cluster demote`, a plan or a refusal, warned the
+    /// operator that writes would be lost.
     var hasWarnedOfLoss = false
 
-    /// Nil when the primary may stop.
+    /// Returns the next preparatory step, or nil when the preparation is complete and the primary may stop.
     func nextStep(at now: Instant) -> Step? {
         guard let last, last.step == .checkpoint, now < last.endedAt + Self.freshness else {
             return .checkpoint
@@ -106,8 +112,12 @@ struct DemotionRun: Sendable {
 
     mutating func want(_ step: Step) { due = step }
 
-    /// A step that failed only makes the stop longer. Idle sessions end once, since a pool may replace them.
-    /// A command that comes after the checkpoint has grown old begins anew.
+    /// Records that `step` has ended. Success is not required, because a failed step only makes the shutdown
+    /// longer.
+    ///
+    /// Idle sessions are terminated only once, because a connection pool may keep replacing them. If the
+    /// command is repeated after the checkpoint has become too old, the preparation starts again with a
+    /// checkpoint.
     mutating func ended(_ step: Step, idleSessions: Int = 0, at now: Instant) {
         guard due == step else { return }
         isCrowded = idleSessions >= SessionMove.crowd && last?.step != .endIdle
@@ -120,7 +130,8 @@ struct DemotionRun: Sendable {
 }
 
 extension ClusterDocument {
-    /// The demoted cluster as a standby cluster of `server`.
+    /// Returns the cluster state in which this demoted cluster has become a standby cluster that follows
+    /// `server`.
     func following(_ server: SourceView.Server, by leader: MemberID, in term: Term) -> ClusterDocument {
         var next = fulfillingOverride()
         (next.source, next.demotion) = (demotion.map { StandbySource(login: $0) }, nil)
@@ -131,7 +142,8 @@ extension ClusterDocument {
         return next
     }
 
-    /// The promotions in `former` that this history lacks, or whose timeline numbers it uses for others.
+    /// Returns the timelines of the earlier cluster state `former` that are not part of this timeline
+    /// history. Either this history lacks the timeline, or it uses the same number for a different timeline.
     func branches(lostFrom former: ClusterDocument) -> [Lineage] {
         let oldest = activeLineages.last?.timeline ?? 0
         return former.lineages.filter { old in
@@ -143,24 +155,28 @@ extension ClusterDocument {
 }
 
 extension Node {
-    /// The cluster was demoted, and follows its source.
+    /// Whether this cluster was demoted and has since begun to follow the other site as a standby cluster.
     var followsAfterDemotion: Bool { view.followsSource && document?.sourceSince != nil }
 
-    /// `cluster demote` has asked this leader for a step that shortens the stop.
+    /// Whether `matriarch cluster demote` has asked this leader for a step that shortens the primary's
+    /// shutdown, and the step has not ended yet.
     public var isPreparingDemotion: Bool { leadership?.demotion.due != nil }
 
     fileprivate var dueDemotionStep: DemotionRun.Step? {
         leadership?.demotion.due.flatMap { jobs.checkpoint == nil && isOpen ? $0 : nil }
     }
 
-    /// The login that is due for a look: that of the demotion, or that which a command wants tried.
+    /// The connection settings of the other site if a probe of that site is due, and otherwise nil. A demoted
+    /// cluster uses the stored settings. Before the demotion, the settings are those that `matriarch cluster
+    /// demote` wants tested.
     fileprivate var askedSource: SourceLogin? {
         guard let watch = leadership?.source, !view.followsSource else { return nil }
         guard view.isDemoting else { return watch.isAsked ? watch.candidate : nil }
         return watch.isDue(isStreaming: false, at: now) ? document?.demotion : nil
     }
 
-    /// The source's primary, once a demoted cluster may follow it.
+    /// The other site's primary, once that site is promoted and this demoted cluster may follow it. Otherwise
+    /// nil.
     var promotedSource: SourceView.Server? {
         guard view.isDemoting, let look = leadership?.source.last?.view, let server = look.server,
             server.isPrimary, look.failure ?? objection(toDemotingFor: server) == nil
@@ -168,12 +184,18 @@ extension Node {
         return server
     }
 
-    /// A later promotion in this term could not tell its own freeze and its own guard from the earlier ones.
+    /// Whether the current Raft term has already been used to run a primary or to stop standbys for a
+    /// failover (a freeze).
+    ///
+    /// If so, the cluster must begin to follow in a new term. Freezes and permissions to run a primary are
+    /// identified by their term, so a later promotion in this term could not distinguish its own from the
+    /// earlier ones.
     fileprivate var hasUsedTerm: Bool {
         max(view.primary?.epoch ?? 0, store.data.frozenTerm, fence.report?.highestDisarmed ?? 0) >= raft.term
     }
 
-    /// Why the cluster's data can't go on from this server, now or after its promotion.
+    /// Returns the reason why this cluster can't follow `server`, neither now nor after that server's
+    /// promotion. Returns nil if there is no such reason.
     func objection(toDemotingFor server: SourceView.Server) -> String? {
         guard let system = document?.systemIdentifier else { return nil }
         guard server.systemIdentifier == system else {
@@ -186,7 +208,8 @@ extension Node {
             + "same timeline"
     }
 
-    /// Why a demoted cluster does not follow yet; nil before the first look.
+    /// The reason why this demoted cluster does not follow the other site yet. Nil before the first probe of
+    /// that site, and when nothing is in the way.
     var demotionFailure: String? {
         guard let look = leadership?.source.last?.view else { return nil }
         guard let server = look.server else { return look.silence }
@@ -198,14 +221,17 @@ extension Node {
         return objection(toDemotingFor: server) ?? look.failure ?? wait
     }
 
-    /// Called with each committed document. What this member knew of its own primaries ends with them.
+    /// Handles a newly committed cluster state, where `former` is the previous state. When a demoted cluster
+    /// begins to follow the other site, this member resets its state for archiving, slots and switchovers. It
+    /// also records which of the cluster's own timelines are missing from the new history.
     mutating func followDemotion(after former: ClusterDocument?) {
         guard let former, let document else { return }
         if document.refusesWrites { partner = PartnerWatch() }
         if document.sourceReplacements != former.sourceReplacements { doubtOwnHistory() }
         guard document.sourceSince != former.sourceSince else { return }
         doubtOwnHistory()
-        // With this proof the leader's data is valid again, even if the source is lost now.
+        // The last probe has already compared the leader's WAL with the source's. Reusing that result lets
+        // the leader's data count as valid again, even if the source becomes unreachable now.
         if let found = leadership?.source.last?.view.comparison { rejoin.compared(found, by: nil, at: now) }
         leadership?.source.followingBegan()
         (archiving, slots) = (Archiving(), Slots(now: now))

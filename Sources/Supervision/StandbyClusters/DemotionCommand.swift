@@ -1,12 +1,15 @@
 import Consensus
 
-// `matriarch cluster demote`. The command line asks again and again, and each answer moves the demotion on
-// as far as it can go (protocol: Standby clusters).
+// This file handles `matriarch cluster demote`, which stops this cluster's primary so that another site (the
+// source) can take over the writes. The command line repeats its request until it gets a final answer, and
+// each request advances the demotion as far as possible (protocol: Standby clusters).
 
 extension Node {
-    /// Clients could not write while the source fetches and replays more.
+    /// The maximum replication lag of the other site, in bytes, at which a demotion is allowed. Clients can
+    /// write at neither site until that site has received and replayed the remaining WAL.
     private static let mostSourceLag: UInt64 = 128 << 20
-    /// A standby cluster looks for a new primary each second, and is promoted only after it has seen it run.
+    /// The minimum time that the primary must have accepted writes before a demotion stops it. The other site
+    /// polls for a new primary once a second, and trusts a shutdown only if it has seen that primary running.
     private static let leastOpenTime = Duration.seconds(3)
 
     mutating func judgeDemotion(to login: SourceLogin, dryRun: Bool, _ document: ClusterDocument)
@@ -33,7 +36,8 @@ extension Node {
         if let why = objection ?? refusalToStop(for: server, look.comparison) {
             return .refused("the other site (\(server.host)) can't take over: \(why)")
         }
-        // The operator has agreed to a plan, and the other site may have been promoted since.
+        // The operator has agreed to a plan from an earlier dry run, but the other site may have been
+        // promoted since then. So a loss of writes is refused once if the last answer did not warn of it.
         let loss = lossOfDemotion(to: server, look.comparison)
         let isUntold = loss != nil && leadership?.demotion.hasWarnedOfLoss != true
         leadership?.demotion.hasWarnedOfLoss = loss != nil
@@ -75,7 +79,8 @@ extension Node {
         }
     }
 
-    /// A cluster that can't open is demoted as it stands.
+    /// Returns the reason why the demotion must wait, or nil if it can proceed. A cluster whose primary does
+    /// not accept writes need not finish its pending changes first, and is demoted in its current state.
     private func demotionWait(_ document: ClusterDocument) -> String? {
         if document.systemIdentifier == nil { return "the cluster has not been initialized yet" }
         if switchover.isRunning || requests.restart != nil { return "a switchover or a restart is under way" }
@@ -89,13 +94,16 @@ extension Node {
         return leadership?.demotion.due == .endIdle && isOpen ? DemotionRun.Step.endIdle.rawValue : nil
     }
 
-    /// Whether a source that is not promoted yet will get a shutdown that it trusts, or no primary may open.
+    /// Whether the demotion may proceed although the other site is not promoted yet. Either the primary has
+    /// accepted writes for long enough that the other site will trust its shutdown, or `standby_source`
+    /// prevents any primary from accepting writes here.
     private var isSettledForStop: Bool {
         guard isOpen, let opened = leadership?.primary.openedAt else { return sourceRefusal != nil }
         return now - opened >= Node.leastOpenTime
     }
 
-    /// The standby that is not a member, and is to get the last WAL.
+    /// The standby outside this cluster that is expected to receive the primary's last WAL; nil if none is
+    /// connected. A Matriarch standby cluster is preferred, and then the standby that has replayed the most.
     var foreignStandby: StandbyProgress? {
         let foreign = postgres.report?.standbys.filter {
             !$0.name.hasPrefix("matriarch") && $0.replayed != nil
@@ -104,7 +112,9 @@ extension Node {
         return (clusters.isEmpty ? foreign : clusters)?.max { $0.replayed ?? .zero < $1.replayed ?? .zero }
     }
 
-    /// Why writes would stop for long, or for nothing.
+    /// Returns the reason not to stop the primary for the standby `server`, or nil if there is none. Writes
+    /// would be interrupted for too long if that standby lags far behind, and to no purpose if it does not
+    /// replicate from this cluster.
     private func refusalToStop(for server: SourceView.Server, _ comparison: WALComparison?) -> String? {
         guard isOpen, !server.isPrimary, let written = postgres.report?.position?.lsn else { return nil }
         guard let replayed = foreignStandby?.replayed else {
@@ -112,7 +122,8 @@ extension Node {
         }
         let lag = min(replayed, server.position.lsn).behind(written)
         guard lag > Node.mostSourceLag else {
-            // The standby that streams from here may be another server than the source.
+            // The standby that streams from this primary may be a different server from the one that the
+            // command names. The WAL comparison confirms that the named server follows this cluster.
             let follows = comparison.map { $0.hasAllOfOwn || $0.hasAllOfTheirs } ?? false
             return follows
                 ? nil
@@ -123,11 +134,13 @@ extension Node {
             + "up. Repeat the command when the lag is less than \(Node.mostSourceLag.byteSize)"
     }
 
-    /// The warning that acknowledged writes are given up, or may be. Nil only if a standby gets the rest of
-    /// the WAL in the shutdown, or the content proves that the source has all of it.
+    /// Returns a warning if the demotion discards, or may discard, acknowledged writes. Returns nil only if
+    /// the other site is a standby that receives the remaining WAL during the shutdown, or if the WAL
+    /// comparison proves that the other site has all of this cluster's WAL.
     private func lossOfDemotion(to server: SourceView.Server, _ comparison: WALComparison?) -> String? {
         if isOpen, !server.isPrimary { return nil }
-        // Only the last primary knows where the cluster's WAL ends, and only while no primary can open.
+        // Only the last primary knows where the cluster's WAL ends, and only while no member is allowed to
+        // start accepting writes.
         let isEndKnown =
             isPrimaryOnRecord && sourceRefusal != nil && walEnd != nil && comparison?.own == walEnd
         if isEndKnown, comparison?.hasAllOfOwn == true { return nil }
@@ -174,7 +187,8 @@ extension Node {
         return warnings.map(AnswerLine.warning) + steps.map(AnswerLine.plain)
     }
 
-    /// Takes another login, and tells how far the demotion is.
+    /// Handles `matriarch cluster demote` on a cluster that is already demoted or follows a source. Stores
+    /// `login` if it differs from the stored connection settings, and reports the progress of the demotion.
     private mutating func judgeRepeatedDemotion(
         to login: SourceLogin, dryRun: Bool, _ document: ClusterDocument
     )
@@ -216,6 +230,8 @@ extension Node {
             verdict: .accepted, lines: ["the other site was promoted, and this cluster now follows it"])
     }
 
+    /// Returns the answer to the command while the demoted cluster does not follow the other site yet. The
+    /// answer says whether the primary is still stopping, has shut down cleanly, or has not.
     private func answerAboutStop(_ document: ClusterDocument) -> CommandAnswer {
         guard let primary = document.primary?.member, let leadership, leadership.source.last != nil,
             promotedSource == nil
@@ -238,8 +254,9 @@ extension Node {
         return CommandAnswer(verdict: .accepted, lines: [line])
     }
 
-    /// `matriarch cluster promote` before the source is promoted. The document still has all that a failover
-    /// needs.
+    /// Handles `matriarch cluster promote` on a demoted cluster whose source is not promoted yet, which
+    /// undoes the demotion. The cluster state still has its primary, timelines and synchronous standbys, so
+    /// an ordinary failover restores writes once the demotion is removed.
     mutating func judgeEndOfDemotion(dryRun: Bool, force: Bool, _ document: ClusterDocument) -> CommandAnswer
     {
         let risk = "both sites will accept writes if the other site is promoted too, now or later"

@@ -1,7 +1,7 @@
 import Consensus
 
-// A promoted cluster keeps asking its partner, the site that it has followed, whether that site accepts
-// writes too (protocol: Standby clusters).
+// This file detects a split brain between two sites. After a standby cluster is promoted, it keeps checking
+// whether its partner, the site that it followed before, accepts writes too (protocol: Standby clusters).
 
 extension Rule {
     static let askPartner = Rule(
@@ -32,38 +32,51 @@ extension Rule {
         action: { _ in .wait("asking the hosts in standby_source whether they accept writes") })
 }
 
-/// What this agent has found at the partner site.
+/// The results of this agent's periodic probes of the partner site, which is the site that the cluster
+/// followed before its promotion.
 struct PartnerWatch: Sendable {
     static let interval = Duration.seconds(10)
-    /// A start of the cluster waits for the first answer no longer than this.
+    /// The maximum time after the agent's start for which the leader delays the primary, while it waits for
+    /// the first probe of the partner site.
     static let longestWait = Duration.seconds(5)
-    /// A partner that has been silent for this long is gone, and is not sent the password any more.
+    /// The time without an answer after which the partner site is considered gone. The cluster then forgets
+    /// the site's connection settings, and stops sending the password to its hosts.
     static let longestSilence = Duration.seconds(7 * 86_400)
 
-    /// When the last question to the partner ended.
+    /// The time when the last probe of the partner site ended; nil until the first probe has ended.
     private(set) var askedAt: Instant?
-    /// Since when no host of the partner has answered with this cluster's data.
+    /// The time since which no host of the partner site has answered with this cluster's system identifier;
+    /// nil if the last probe got such an answer.
     private(set) var silentSince: Instant?
-    /// The last question found neither a server nor proof that none runs.
+    /// Whether the last probe was inconclusive: it found no server, and could not prove that none is running.
     private(set) var isUnanswered = false
-    /// The partner's primary, and when it was last seen.
+    /// The host of the partner site's primary, and the time when that primary was last seen. Nil if no
+    /// primary is known to run at that site.
     private(set) var writer: (host: SourceLogin.Host, at: Instant)?
-    /// A primary of the partner that was promoted from this cluster's history.
+    /// The host of a primary at the partner site that was promoted from one of this cluster's own timelines,
+    /// and so has taken over from this cluster. Nil if none was found.
     var successor: SourceLogin.Host?
 
-    /// - Parameter isSure: every host has answered or has refused the connection.
+    /// Records the result of a probe of the partner site.
+    ///
+    /// - Parameter isSure: whether every host has either answered or refused the connection.
     mutating func asked(finding server: SourceView.Server?, isSure: Bool, at now: Instant) {
         (askedAt, silentSince) = (now, server == nil ? silentSince ?? now : nil)
         isUnanswered = server == nil && !isSure
         if let server, server.isPrimary { return writer = (server.host, now) }
-        // One lost answer does not end the alarm.
+        // One inconclusive probe must not end the split-brain alarm. The partner's primary is forgotten only
+        // after a conclusive probe, or after three probe intervals.
         if isSure || writer.map({ now - $0.at > Self.interval * 3 }) == true { writer = nil }
     }
 }
 
 extension Node {
-    /// No primary has been open since this agent started, and `standby_source` names a site that the cluster
-    /// has left by its promotion. The setting alone then does not keep the cluster closed.
+    /// Whether this member must check if the site in `standby_source` took over while this cluster was down.
+    /// That is the case while the cluster is not a standby cluster, and the agent has seen no primary accept
+    /// writes since it started.
+    ///
+    /// The check is needed because a `standby_source` that is left over from before a promotion does not
+    /// block writes by itself.
     var checksForSuccessor: Bool {
         settings.source != nil && peers.openBeacon == nil && !postgres.wasPrimary && armedEpoch == nil
             && !view.isWitness && document.map { $0.source == nil && $0.demotion == nil } == true
@@ -85,7 +98,8 @@ extension Node {
         guard let document else { return }
         let found = outcome.source ?? SourceView()
         let systems = [document.systemIdentifier] + (document.upgrade?.systems ?? [])
-        // The partner's name may have been pointed at this cluster, as after a migration.
+        // The partner's host name may have been pointed at this cluster, for example after a migration. This
+        // cluster's own primary must not be mistaken for a second primary.
         let isOther = !found.isOwnPrimary(askedBy: plan) && found.failure == nil
         let server = found.server.flatMap { systems.contains($0.systemIdentifier) && isOther ? $0 : nil }
         if server == nil, let doubt = found.doubts.first, isOpen, !partner.isUnanswered {

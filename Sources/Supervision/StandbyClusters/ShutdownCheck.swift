@@ -1,24 +1,32 @@
 import Consensus
 
-/// Whether a shutdown record in the local WAL is the source's last (protocol: Standby clusters).
+/// Decides whether a shutdown checkpoint in a standby cluster's WAL is the last record that the source (the
+/// primary that the cluster follows) wrote. If so, promoting the standby cluster loses no commits (protocol:
+/// Standby clusters).
 ///
-/// A stopped server can't be asked. So this leader must have seen the primary run before that record, and
-/// must not have lost sight of the source since.
+/// A stopped server can't be asked whether it ran again after that shutdown. So the standby cluster's current
+/// leader must have seen the source's primary running before the record, and must have monitored the source
+/// without a gap since.
 struct ShutdownCheck: Sendable {
-    /// The most time between two looks that still counts as watching.
+    /// The longest interval between two probes of the source that still counts as monitoring without a gap.
     private static let longestPause = Duration.seconds(15)
 
-    /// Why the source may have written unseen since its primary was last seen to run.
+    /// The reason why the source may have accepted writes unnoticed since its primary was last seen running;
+    /// nil if that is ruled out.
     private var doubt: String? =
         "this cluster's current leader did not see the source cluster running before the "
         + "shutdown"
     private var primaryAt: Position?
-    /// The most WAL that any host of the source has shown since then.
+    /// The furthest WAL position that any host of the source has reported since the source's primary was last
+    /// seen running; nil if none was reported.
     private(set) var furthest: Position?
     private var last: (at: Instant, logins: Int)?
 
+    /// Whether the source has been monitored without a gap since its primary was last seen running.
     var isUnbroken: Bool { doubt == nil }
 
+    /// Updates the check with `view`, the result of one probe of the source. `system` is the system
+    /// identifier that the source must have.
     mutating func take(_ view: SourceView, of system: UInt64?, at now: Instant) {
         defer { last = (now, view.port.logins) }
         if let server = view.server, server.isPrimary, server.systemIdentifier == system {
@@ -47,7 +55,8 @@ struct ShutdownCheck: Sendable {
         (doubt, primaryAt, furthest) = (nil, position, position)
     }
 
-    /// Nil if the shutdown record that ends here is the last thing that the source wrote.
+    /// Returns the reason why the source may have written WAL after the shutdown record that ends at `end`.
+    /// Returns nil if that record is certain to be the source's last.
     func doubt(aboutShutdownAt end: Position) -> String? {
         let unsure =
             "commits may be missing if the source cluster was started again after its shutdown. "

@@ -1,7 +1,8 @@
 import Consensus
 
-// The leader of a standby cluster follows the source as a standby follows its primary, and the other members
-// follow the leader (protocol: Standby clusters).
+// This file has the rules by which a standby cluster replicates from its source, a primary outside the
+// cluster. The Raft leader streams from the source like any standby, and the other members stream from the
+// leader (protocol: Standby clusters).
 
 extension Rule {
     static let surveySource = Rule(
@@ -61,15 +62,17 @@ extension Rule {
 }
 
 extension Node {
-    /// A look is trusted for this long.
+    /// The time for which the result of a probe of the source is treated as current.
     private static let sourceTimeout = Duration.seconds(15)
 
     var followsSourceAsLeader: Bool { view.followsSource && isLeader }
 
-    /// This leader stands in the document where a primary would.
+    /// Whether this member is the Raft leader of a standby cluster, and the committed cluster state records
+    /// it in place of a primary.
     var headsStandbyCluster: Bool { followsSourceAsLeader && raft.hasOwnCommit && view.primary?.member == me }
 
-    /// The other members may stream from this one, and clone it.
+    /// Whether this member leads a standby cluster and is ready for the other members to stream from it and
+    /// to clone it.
     var servesStandbyCluster: Bool {
         headsStandbyCluster && store.data.state == .valid && postgres.state == .standby
             && postgres.applied != nil
@@ -79,7 +82,8 @@ extension Node {
 
     fileprivate var hasFailedAsHead: Bool { postgresFailure != nil || hang != nil || unwrittenReason != nil }
 
-    /// A voter that has valid data and may lead.
+    /// A reachable voter with valid data that could take over as the leader of the standby cluster; nil if
+    /// there is none.
     var nextHead: MemberID? {
         document?.voters.all.first { id in
             guard id != me, isReachable(id), let theirs = report(of: id)?.report else { return false }
@@ -94,7 +98,9 @@ extension Node {
         return document?.upstream(at: host)
     }
 
-    /// The source's word, in place of a primary's beacon.
+    /// A substitute for the status that a primary sends in its heartbeats (a `Beacon`), built from the last
+    /// probe of the source. It lets the leader of a standby cluster use the rules of an ordinary standby. Nil
+    /// unless a recent probe found the source on the recorded timeline.
     var sourceBeacon: Beacon? {
         guard headsStandbyCluster, let look = leadership?.source.last, now - look.ended < Node.sourceTimeout,
             let server = look.view.server, server.systemIdentifier == document?.systemIdentifier,
@@ -105,13 +111,15 @@ extension Node {
         return beacon
     }
 
-    /// This standby has followed the source to a timeline that the leader has yet to record.
+    /// Whether this standby has followed the source to a timeline that the leader has not yet recorded in the
+    /// cluster state.
     var isPastSourceHistory: Bool {
         view.followsSource && walEnd?.timeline ?? 0 > view.primary?.timeline ?? 0 && !holdsLostBranch
     }
 
-    /// Postgres has followed a failover of the source between `cluster promote` and the freeze. The leader
-    /// can be promoted only after it has recorded that timeline.
+    /// Whether the leader's Postgres followed the source to a new timeline after `matriarch cluster promote`,
+    /// before its WAL receiver was stopped. The leader can be promoted only after it has recorded that
+    /// timeline in the cluster state.
     fileprivate var leavesFromUnknownTimeline: Bool {
         guard isLeader, view.primary?.epoch == 0, document?.source?.end != nil, store.data.state == .valid,
             let end = walEnd
@@ -119,17 +127,21 @@ extension Node {
         return end.timeline > view.primary?.timeline ?? 0
     }
 
-    /// The source's primary, to which the members of a demoted cluster are rewound.
+    /// The host of the source's primary, against which the members of a demoted cluster run `pg_rewind`. Nil
+    /// if no such primary was seen recently.
     var sourcePrimary: SourceLogin.Host? {
         guard isLeader else { return freshBeacon?.sourcePrimary }
         guard sourceBeacon != nil, let server = leadership?.source.last?.view.server else { return nil }
         return server.isPrimary ? server.host : nil
     }
 
+    /// The next update of what the cluster state records about the source, with a message that describes the
+    /// update; nil if none is due.
     fileprivate var nextSourceRecord: (document: ClusterDocument, text: String)? {
         guard var document, let known = document.source?.login else { return nil }
         guard view.followsSource else { return recordingOwnTimeline(in: document) }
-        // The setting of a demoted cluster may name the source that it was created from.
+        // A demoted cluster ignores `standby_source`, because the setting may still name the source from
+        // which the cluster was created, and not the site that it follows now.
         if var login = settings.source, document.sourceSince == nil {
             if login.password.isEmpty { login.password = known.password }
             if login != known {
@@ -166,7 +178,9 @@ extension Node {
         return (next, "the WAL received from the source cluster ends on timeline \(own.position.timeline)")
     }
 
-    /// A standby gets the source's limits at each start. After the promotion only a setting keeps them.
+    /// Returns a cluster state in which limits such as `max_connections` are raised to the source's values,
+    /// with a message that lists them; nil if none is too low. A standby is given the source's limits at each
+    /// start, but after the promotion only a cluster setting preserves them.
     private func raisingLimits(in document: ClusterDocument) -> (document: ClusterDocument, text: String)? {
         var change = SettingsChange()
         change.set = (leadership?.source.last?.view.raisedLimits ?? []).filter { limit in
@@ -178,7 +192,10 @@ extension Node {
         return (document.changing(change, by: settings), "settings copied from the source cluster: \(limits)")
     }
 
-    /// Postgres follows its upstream's promotion by itself, and the source may be lost before the next look.
+    /// Returns the server with the newest timeline history: normally the source's server from the probe
+    /// result `look`, or else a stand-in built from the local WAL. The local WAL can be newer, because
+    /// Postgres follows a failover of the source by itself, and the source may become unreachable before the
+    /// next probe.
     private func newestHistory(in look: SourceView) -> SourceView.Server? {
         guard let own = look.own, own.timeline > look.server?.position.timeline ?? 0,
             store.data.state == .valid, rejoin.isSinceHistoryChange(leadership?.source.last?.began ?? now),
@@ -190,7 +207,8 @@ extension Node {
         return server
     }
 
-    /// Why the cluster's data can't go on from this server.
+    /// Returns the reason why the cluster can't continue to replicate from `server` with its present data, or
+    /// nil if it can.
     private func objection(to server: SourceView.Server) -> String? {
         guard let document, document.systemIdentifier != nil, let timeline = document.primary?.timeline
         else { return nil }
@@ -207,7 +225,8 @@ extension Node {
             return "its WAL ends at \(server.position.lsn), before the end of this cluster's WAL, so "
                 + "the source cluster was restored to an older state"
         }
-        // What the source has given up may be wanted, so an operator decides on more than a failover loses.
+        // The source's new timeline may lack WAL that this cluster has, and the commits in that WAL may be
+        // needed. If more than `maximum_lag_on_failover` would be lost, the operator must decide.
         let reached = ([ownReport()] + peers.reports.map(\.report)).compactMap(\.position)
             .filter { $0.timeline == timeline }.map(\.lsn).max()
         let fork = server.forks.first { $0.parent == timeline || $0.child > timeline }?.lsn ?? .zero
@@ -220,10 +239,11 @@ extension Node {
             + "commits in that WAL, run `matriarch reinit \(me)`"
     }
 
-    /// Whether the source has given up WAL that this cluster has, or has other WAL in its place.
+    /// Whether the source lacks WAL that this cluster has, or has different WAL in its place.
     var hasLeftSourceHistory: Bool { leadership?.source.last?.view.server.flatMap(objection(to:)) != nil }
 
-    /// Why the cluster does not follow the source, or should not be promoted.
+    /// The reason why the cluster does not follow the source, or should not be promoted. Nil before the first
+    /// probe of the source, and when there is no problem.
     private var sourceFailure: String? {
         guard let look = leadership?.source.last?.view else { return nil }
         guard let server = look.server else { return look.silence }
@@ -232,7 +252,8 @@ extension Node {
         return objection(to: server) ?? failure ?? look.mismatch
     }
 
-    /// Nil unless this is a standby cluster, or a demoted one.
+    /// The state of replication from the source, for the cluster status. Nil unless this cluster is a standby
+    /// cluster or was demoted.
     var sourceStatus: SourceStatus? {
         guard view.refusesWrites, let document, let login = document.demotion ?? document.source?.login else {
             return nil
@@ -250,11 +271,13 @@ extension Node {
         return status
     }
 
-    /// Why nothing comes from the source, for a rule that waits.
+    /// The message with which a waiting rule explains why no WAL arrives from the source; nil if no failure
+    /// is known.
     var sourceWait: String? {
         sourceStatus?.failure.map { "the source cluster can't be followed: \($0)" }
     }
 
+    /// Records the outcome of the probe of the source that was started at `begun` with the parameters `plan`.
     mutating func concludeSurvey(_ plan: SourceSurvey, _ outcome: PostgresOutcome, begun: Instant) {
         guard isLeader,
             var found = outcome.source ?? outcome.result.failure.map({ _ in SourceView() })

@@ -1,11 +1,12 @@
 import Consensus
 
-// `matriarch cluster promote`: one commit ends the following, and an ordinary failover does the rest
-// (protocol: Standby clusters).
+// This file handles `matriarch cluster promote` on a standby cluster. One change of the shared cluster state
+// stops the replication from the source cluster, and an ordinary failover then promotes a member (protocol:
+// Standby clusters).
 
 extension Node {
-    /// A member that is away may have followed the source to timelines that the leader has never seen. A
-    /// forced promotion leaves at least this many numbers out.
+    /// The minimum number of timeline IDs that a forced promotion skips. An unreachable member may have
+    /// followed the source to timelines that the leader has never seen, and their IDs must not be used again.
     private static let unseenTimelines: Timeline = 10
 
     mutating func judgePromotion(dryRun: Bool, force: Bool, _ document: ClusterDocument) -> CommandAnswer {
@@ -76,7 +77,7 @@ extension Node {
             + "Alternatively, accept the risk with --force"
     }
 
-    /// What an operator can do so that a promotion loses nothing.
+    /// Returns advice on what the operator can do so that the promotion loses no commits.
     private static func remedyForLoss(_ look: SourceView) -> String {
         look.server?.isPrimary == true
             ? "Demote the source cluster, or shut it down cleanly"
@@ -87,7 +88,9 @@ extension Node {
                 + "`matriarch cluster promote` again"
     }
 
-    /// A leader that did not stream during the shutdown gets the rest from a standby of the source.
+    /// Whether the leader is still receiving WAL from a standby of the source, according to the probe result
+    /// `look`. A leader that was not streaming when the source's primary shut down gets the remaining WAL in
+    /// this way.
     private func isCatchingUp(by look: SourceView) -> Bool {
         guard let server = look.server, !server.isPrimary, let own = look.own, look.failure == nil else {
             return false
@@ -95,7 +98,9 @@ extension Node {
         return leadership?.source.proof.isUnbroken == true && own.lsn < server.position.lsn
     }
 
-    /// Mode `auto` would otherwise leave the first commits unprotected.
+    /// Whether the promoted cluster can use synchronous replication from its first commit on, which takes two
+    /// suitable streaming standbys. With `synchronous_mode = auto`, the first commits would otherwise be
+    /// asynchronous.
     private func mayBeginInQuorum(_ document: ClusterDocument) -> Bool {
         let standbys = document.members.count { member in
             guard member.id != me, member.region == document.primaryRegion,
@@ -106,7 +111,9 @@ extension Node {
         return settings.unfitForQuorum == nil && standbys >= 2
     }
 
-    /// Empty only if the source has shut down cleanly, has not run since, and this member has all its WAL.
+    /// Returns a warning for each way in which a promotion at the WAL position `end` could lose or damage
+    /// data. The result is empty only if the source has shut down cleanly, has not run since, and this member
+    /// has all of its WAL.
     private func losses(ofLeavingAt end: Position, _ look: SourceView) -> [String] {
         var losses: [String] = []
         if let server = look.server, server.isPrimary {
@@ -138,7 +145,8 @@ extension Node {
         return losses + [look.mismatch].compactMap(\.self)
     }
 
-    /// Why WAL that ends here is less than the cluster had when it left its source; nil when it is not.
+    /// Returns the reason not to promote a member whose WAL ends at `lsn`, if that is less WAL than the
+    /// cluster had when it stopped following its source. Otherwise returns nil.
     func lackOfSourceWAL(at lsn: LSN, _ document: ClusterDocument) -> String? {
         guard let end = document.source?.end, lsn < end.lsn else { return nil }
         return "no available member is known to have all the WAL that this cluster received from its "
@@ -148,7 +156,7 @@ extension Node {
 }
 
 extension Command {
-    /// Whether a standby cluster refuses it.
+    /// Whether this command needs a primary, so that a standby cluster refuses the command.
     var needsPrimary: Bool {
         switch self {
         case .upgrade(.begin): false

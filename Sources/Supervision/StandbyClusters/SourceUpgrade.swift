@@ -1,10 +1,12 @@
 import Consensus
 
-// A major upgrade gives the source new data, which a standby cluster can only clone
+// This file handles a major upgrade of the source that a standby cluster follows. `pg_upgrade` gives the
+// source a new system identifier, so the standby cluster can continue only by cloning the source again
 // (protocol: Standby clusters).
 
 extension Node {
-    /// Why this server can be neither followed nor cloned; nil if it has the cluster's data.
+    /// Returns the reason why `server` can be neither followed nor cloned if its system identifier differs
+    /// from the cluster's. Otherwise returns nil.
     func otherSystem(at server: SourceView.Server) -> String? {
         guard let system = document?.systemIdentifier, server.systemIdentifier != system else { return nil }
         guard let major = server.upgrade?.upperBound else {
@@ -17,7 +19,8 @@ extension Node {
 
     var otherSystemAtSource: String? { leadership?.source.last?.view.server.flatMap(otherSystem) }
 
-    /// Why `reinit` can't clone the source for this leader of a standby cluster.
+    /// The answer that refuses or postpones `matriarch reinit` for the leader of a standby cluster, because
+    /// the source can't be cloned now. Nil if the source can be cloned.
     var refusalToCloneSource: CommandAnswer? {
         guard let look = leadership?.source.last?.view else {
             return .tryAgain(
@@ -35,6 +38,8 @@ extension Node {
         }
     }
 
+    /// Handles `matriarch upgrade` on a standby cluster whose source has been upgraded. The cluster adopts
+    /// the source's new system identifier, which makes every member clone its data again.
     mutating func judgeFollowingUpgrade(
         to programs: PostgresPrograms, dryRun: Bool, _ document: ClusterDocument
     )

@@ -1,34 +1,43 @@
 import Consensus
 
-/// What a leader has seen of the source in its term.
+/// The results of the Raft leader's probes of the source during its current term, and the schedule of those
+/// probes. The source is the external primary that a standby cluster follows, or that a demoted cluster is to
+/// follow.
 struct SourceWatch: Sendable {
+    /// The result of one probe of the source, with the times at which the probe began and ended.
     struct Look: Sendable {
         let view: SourceView
         let began: Instant
         let ended: Instant
         let lagBytes: UInt64?
-        /// `view.own` is not part of the source's history, whatever has become of the local data since.
+        /// Whether the local WAL position (`view.own`) was on a timeline that is not part of the source's
+        /// history. The value is fixed when the probe ends, even if the local data is replaced later.
         var isOfLostBranch = false
-        /// The server is this cluster's own primary under another name.
+        /// Whether the server that answered is this cluster's own primary, reached under another host name.
         var isOwnPrimary = false
     }
 
-    /// The time between two looks while the leader streams from a primary, and otherwise.
+    /// The intervals between two probes. `calmInterval` applies while the leader is streaming and the source
+    /// has a primary, and `busyInterval` applies otherwise.
     private static let (calmInterval, busyInterval) = (Duration.seconds(5), Duration.seconds(1))
-    /// A look decides on a command only for this long.
+    /// The maximum age of a probe result that may be used to decide on an operator's command.
     private static let freshness = Duration.seconds(1)
 
     private(set) var last: Look?
-    /// The last server that had this cluster's data. The gate stays open towards it while none answers.
+    /// The last server that answered with this cluster's system identifier; nil if none has. The leader's WAL
+    /// receiver may keep connecting to this server while no host answers the probes.
     private(set) var followed: SourceView.Server?
     var proof = ShutdownCheck()
-    /// Since when a command waits for a look.
+    /// The time when an operator's command requested a new probe; nil if no command is waiting for a result.
     private var askedAt: Instant?
-    /// The last look was made for a demotion, so it has not begun to watch the source for `proof`.
+    /// Whether the next probe is due at once because the cluster has just begun to follow the source. The
+    /// last probe was made for the demotion, and so did not start the monitoring that `proof` needs.
     private var isOutdated = false
-    /// The login that a command wants tried before a demotion.
+    /// The connection settings that `matriarch cluster demote` wants tested before the demotion; nil if no
+    /// command has given any.
     private(set) var candidate: SourceLogin?
 
+    /// Whether a command has requested a probe, and no probe that began after the request has finished yet.
     var isAsked: Bool { askedAt.map { asked in last.map { $0.began < asked } ?? true } ?? false }
 
     mutating func aim(at login: SourceLogin) {
@@ -54,7 +63,8 @@ struct SourceWatch: Sendable {
         followed?.host = look.view.feeder ?? server.host
     }
 
-    /// A view that was taken after an earlier call asked for it; nil while that is under way.
+    /// Returns the result of a probe that began after an earlier call of this function requested it. If no
+    /// recent result of that kind exists, requests a probe and returns nil, and the caller must try again.
     mutating func takeFreshView(at now: Instant) -> SourceView? {
         if isAsked { return nil }
         guard askedAt != nil, let last, now - last.ended < Self.freshness else {

@@ -1,6 +1,7 @@
 import Consensus
 
-/// How a standby cluster reaches the primary that it follows.
+/// The connection settings with which a standby cluster reaches its source, the external primary that it
+/// replicates from.
 public struct SourceLogin: Hashable, Codable, Sendable {
     public struct Host: Hashable, Codable, Sendable, CustomStringConvertible {
         public var address: String
@@ -16,7 +17,7 @@ public struct SourceLogin: Hashable, Codable, Sendable {
     public var hosts: [Host]
     public var role: String
     public var password: String
-    /// Further keywords of libpq.
+    /// Additional libpq connection parameters, by keyword.
     public var parameters: [String: String]
 
     public init(hosts: [Host], role: String, password: String, parameters: [String: String] = [:]) {
@@ -24,7 +25,8 @@ public struct SourceLogin: Hashable, Codable, Sendable {
     }
 }
 
-/// What the document says of the source of a standby cluster (protocol: Standby clusters).
+/// The record of a standby cluster's source in the cluster document, which is the state that all members
+/// share (protocol: Standby clusters).
 public struct StandbySource: Hashable, Codable, Sendable {
     public static let refusal =
         "a standby cluster accepts no writes, and neither does a demoted one. Run "
@@ -32,31 +34,36 @@ public struct StandbySource: Hashable, Codable, Sendable {
         + "accepts writes"
     public static let slotPrefix = "standby_"
 
-    /// How the name of the slot ends that the cluster with this identifier keeps at its source.
+    /// Returns the suffix of the name of the replication slot that the standby cluster with the identifier
+    /// `id` keeps at its source.
     public static func slotSuffix(ofCluster id: String) -> String {
         Member.slotName(for: MemberID(""), prefix: "", distinctBy: MemberID(id))
     }
 
     public var login: SourceLogin
-    /// Set when the cluster is being promoted. Its first primary must have the WAL up to here.
+    /// The WAL position at which the cluster stopped following its source; nil until `matriarch cluster
+    /// promote` is run. The member that becomes the first primary must have the WAL up to this position.
     public var end: Position?
 }
 
 extension ClusterDocument {
-    /// No member may be promoted. `primary` names the leader, with the epoch 0, and the lineages are the
+    /// Whether this is a standby cluster whose promotion has not begun. In that state no member may be
+    /// promoted, `primary` names the Raft leader with the epoch 0, and the recorded timeline history is the
     /// source's.
     public var followsSource: Bool { source.map { $0.end == nil } ?? false }
 
-    /// The cluster follows a source, or is demoted and waits for one.
+    /// Whether the cluster must not accept writes, because it follows a source, or was demoted and is waiting
+    /// to follow one.
     public var refusesWrites: Bool { followsSource || demotion != nil }
 
-    /// The physical slot that the leader keeps at the source.
+    /// The name of the physical replication slot that this cluster's leader keeps at the source.
     var sourceSlot: String {
         Member.slotName(
             for: MemberID(clusterName), prefix: StandbySource.slotPrefix, distinctBy: MemberID(clusterID))
     }
 
-    /// The data lacks the cluster's own roles until the promotion, so the members replicate as the source's.
+    /// The credentials that the members use at present. The data of a standby cluster lacks the cluster's own
+    /// roles until the promotion, so until then the members replicate with the source's role and password.
     var workingCredentials: Credentials {
         guard let login = source?.login else { return credentials }
         var borrowed = credentials
@@ -64,7 +71,9 @@ extension ClusterDocument {
         return borrowed
     }
 
-    /// Makes the source's history the cluster's. No timeline number is used twice, also after a demotion.
+    /// Adopts the timeline history of the source `server` as the cluster's history, and records `leader` in
+    /// place of a primary. `maximumTimeline` is never lowered, so that no timeline number is used twice, even
+    /// after a demotion.
     mutating func takeHistory(of server: SourceView.Server, by leader: MemberID) {
         let (timeline, used) = (server.position.timeline, maximumTimeline)
         beginHistory(on: timeline, after: server.forks, by: leader, 0)
@@ -86,40 +95,47 @@ extension ClusterDocument {
     }
 }
 
-/// One look at the source.
+/// The parameters of one probe of the source's hosts. The probe's result is a `SourceView`.
 public struct SourceSurvey: Hashable, Codable, Sendable {
+    /// The reason for a probe, which determines what the probe does besides querying the hosts.
     public enum Purpose: Hashable, Codable, Sendable {
-        /// The leader of a standby cluster also maintains its slot, and watches the primary's port.
+        /// The leader of a standby cluster polls its source. The probe also maintains the cluster's slot at
+        /// the source, and monitors the port of the source's primary.
         case following
-        /// The cluster is to be demoted, or is demoted and does not follow yet.
+        /// The cluster is about to be demoted, or was demoted and does not follow the other site yet.
         case demotion
-        /// A promoted cluster asks only whether its partner has a primary.
+        /// A promoted cluster checks only whether its former source (the partner site) has a primary, in
+        /// order to detect a split brain.
         case partner
     }
 
     public var purpose = Purpose.following
-    /// Each of its hosts.
+    /// The hosts to query, each with its connection settings.
     public var hosts: [Upstream]
-    /// Nil before the first look has found it.
+    /// The system identifier that the source is expected to have; nil until the first probe of a new standby
+    /// cluster has found it.
     public var systemIdentifier: UInt64?
-    /// As the last look has found them.
+    /// The hosts that, according to the previous probe, do not have this cluster's replication slot.
     public var hostsWithoutSlot: [SourceLogin.Host] = []
-    /// When set, the local WAL up to this position is compared with the WAL of the server that is found.
+    /// The position up to which the local WAL is compared with the WAL of the server that the probe finds.
+    /// Nil skips the comparison.
     public var own: Position?
-    /// The local Postgres runs as the primary, so `own` is not the end of its WAL.
+    /// Whether the local Postgres is running as the primary, in which case its WAL continues past `own`.
     var isOwnWriting = false
 }
 
-/// What a `SourceSurvey` has found.
+/// The result of one probe of the source's hosts (see `SourceSurvey`).
 public struct SourceView: Hashable, Codable, Sendable {
+    /// A Postgres server of the source that answered the probe.
     public struct Server: Hashable, Codable, Sendable {
         public var host: SourceLogin.Host
         public var systemIdentifier: UInt64
         public var position: Position
         public var isPrimary: Bool
-        /// The history of its timeline, oldest first.
+        /// The timeline switches that lead to the server's current timeline, oldest first.
         public var forks: [TimelineFork] = []
-        /// Set when it runs a later major version than this member.
+        /// The range from this member's PostgreSQL major version to the server's. Nil unless the server runs
+        /// a later major version.
         public var upgrade: ClosedRange<Int>?
 
         public init(host: SourceLogin.Host, systemIdentifier: UInt64, position: Position, isPrimary: Bool) {
@@ -128,13 +144,15 @@ public struct SourceView: Hashable, Codable, Sendable {
         }
     }
 
-    /// What has happened at the port of the source's primary, also between the looks.
+    /// The findings of a monitor that watches the TCP port of the source's primary continuously, in order to
+    /// notice a restart between two probes.
     public struct Port: Hashable, Codable, Sendable {
-        /// Counts the watch's logins at a primary.
+        /// The number of times that the port monitor has logged in to a primary of the source.
         public var logins = 0
-        /// The end of that primary's WAL at the last of them.
+        /// The end of the primary's WAL at the port monitor's latest login; nil before the first login.
         public var primaryAt: Position?
-        /// Why that primary may have started again since.
+        /// The reason why a restart of the source's primary since the latest login cannot be ruled out; nil
+        /// if it can.
         public var lapse: String? =
             "this cluster's current leader has not streamed from the source cluster's primary"
 
@@ -142,42 +160,52 @@ public struct SourceView: Hashable, Codable, Sendable {
     }
 
     public var port = Port()
-    /// The primary among the hosts, or else the standby with the most WAL.
+    /// The primary among the source's hosts or, if there is none, the standby with the most WAL. Nil if no
+    /// host answered.
     public var server: Server?
-    /// A standby to stream from, since `server` has removed WAL that this member needs.
+    /// A standby of the source to stream from instead of `server`, because `server` has removed WAL that this
+    /// member needs. Nil in the normal case.
     public var feeder: SourceLogin.Host?
-    /// The hosts that are known not to have this cluster's slot.
+    /// The hosts that are known not to have this cluster's replication slot.
     public var hostsWithoutSlot: [SourceLogin.Host] = []
-    /// The limits that the source's WAL requires, where this member's files have less.
+    /// The settings, such as `max_connections`, for which the source's WAL requires a higher value than this
+    /// member's configuration files have. Each entry has the required value.
     public var raisedLimits: [PostgresSetting] = []
-    /// The errors of the hosts that may run Postgres, for all that is known.
+    /// One error message for each host whose state is uncertain, so that the host may be running a primary. A
+    /// host that refuses the connection is not listed, because no Postgres listens there.
     public var doubts: [String] = []
-    /// The first of the doubts that comes from no server that is starting or stopping.
+    /// The first entry of `doubts` whose cause is not just a server that is starting or stopping; nil if
+    /// there is none. Such an entry means that the source may have accepted writes unnoticed.
     public var blindness: String?
-    /// Why this member can't copy the server, or stream from it.
+    /// The reason why this member can't clone `server` or stream from it; nil if no obstacle was found.
     public var failure: String?
-    /// How this machine's C library differs from the source's.
+    /// A description of how this machine's C library differs from the source's; nil if no difference was
+    /// found.
     public var mismatch: String?
-    /// The end of the local WAL before the hosts were asked.
+    /// The end of the local WAL, read before the hosts were queried. Nil unless the local Postgres is a
+    /// standby that follows the source.
     public var own: Position?
-    /// The history of that timeline.
+    /// The timeline switches that lead to the timeline of `own`.
     public var ownForks: [TimelineFork] = []
-    /// Where the local WAL ends, if its last record is a shutdown checkpoint and no host is a primary.
+    /// The end of the local WAL, if its last record is a shutdown checkpoint and no host of the source is a
+    /// primary. Otherwise nil.
     public var shutdown: Position?
-    /// The time in that record, by the source's clock.
+    /// The time in the shutdown checkpoint record at `shutdown`, by the source's clock.
     public var shutdownTime: String?
 
-    /// Nil unless the survey has asked for it, and the server has this cluster's system identifier.
+    /// The result of comparing the local WAL with the WAL of `server`. Nil unless the probe asked for a
+    /// comparison and the server has this cluster's system identifier.
     public var comparison: WALComparison?
 
-    /// Whether the server is the primary that asked, reached under another name. Both write, so only the
-    /// same server has the same content at the end of a timeline.
+    /// Whether `server` is the very primary that made the probe `plan`, reached under another host name. Two
+    /// different primaries would each write their own WAL, so only the same server can have all of the local
+    /// WAL on the same timeline.
     func isOwnPrimary(askedBy plan: SourceSurvey) -> Bool {
         guard plan.isOwnWriting, server?.isPrimary == true, let comparison else { return false }
         return comparison.hasAllOfOwn && comparison.own.timeline == comparison.theirs.timeline
     }
 
-    /// Why there is no `server`.
+    /// A message for the operator that explains why the probe found no `server`.
     var silence: String {
         doubts.isEmpty ? "Postgres is not running in the source cluster" : doubts.joined(separator: "; ")
     }
@@ -185,16 +213,20 @@ public struct SourceView: Hashable, Codable, Sendable {
     public init() {}
 }
 
-/// The leader's word on the source: part of its beacon, and the key `standby_source` of the status.
+/// The state of replication from the source, as the leader of a standby cluster reports it. The leader sends
+/// this state in its heartbeats, and the cluster status shows it under the key `standby_source`.
 public struct SourceStatus: Hashable, Codable, Sendable {
-    /// The host that is followed, or all while none has answered.
+    /// The host that the cluster follows, or a comma-separated list of all the source's hosts while none has
+    /// answered.
     public var address: String
     public var slot: String
     public var streaming = false
-    /// How much WAL of the source the leader had not replayed at its last look.
+    /// The number of bytes of the source's WAL that the leader had not replayed at its last probe; nil if
+    /// unknown.
     public var lagBytes: UInt64?
     public var failure: String?
-    /// Set while the source has another system identifier, so that it can be neither followed nor cloned.
+    /// True while the source has a different system identifier, so that it can be neither followed nor
+    /// cloned. Otherwise nil.
     public var hasOtherSystem: Bool?
 
     private enum CodingKeys: String, CodingKey {

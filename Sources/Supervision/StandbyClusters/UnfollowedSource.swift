@@ -1,7 +1,8 @@
 import Consensus
 
-// `standby_source` in a cluster that has a primary of its own. Its operator expects another site to take the
-// writes, so this one opens no primary (protocol: Standby clusters).
+// This file handles an "unfollowed source": `standby_source` is set, but the cluster is not a standby
+// cluster. The operator then expects another site to take the writes, so this cluster starts no primary, to
+// prevent a split brain (protocol: Standby clusters).
 
 extension Rule {
     static let unfollowedSource = Rule(
@@ -13,7 +14,8 @@ extension Rule {
             + "this cluster instead, first make sure that the other site accepts no writes. Then "
             + "remove standby_source and restart the agents on which it was set",
         applies: { node in
-            // Another member's setting stops no primary that runs.
+            // If the setting is only on another member, it does not stop a primary that is already running.
+            // One wrong file on a standby must not interrupt writes.
             node.isLeader && (node.armedEpoch == nil || node.namesUnfollowedSource)
                 && node.sourceRefusal != nil && !Rule.killUnarmed.applies(node)
         },
@@ -28,10 +30,14 @@ extension Rule {
 }
 
 extension ClusterDocument {
-    /// Release 0.4 has promoted this cluster. Only a standby cluster begins without a `founding`.
+    /// Whether this cluster was promoted by release 0.4, which did not record the hosts of the former source.
+    /// Such a cluster has no `founding` (the record of its bootstrap), which only a cluster that began as a
+    /// standby cluster lacks.
     fileprivate var lacksFormerSource: Bool { founding == nil && source == nil && formerSource == nil }
 
-    /// Whether this cluster neither follows a source, nor has left these hosts by its promotion.
+    /// Whether a `standby_source` setting with these `hosts` must block writes. It must if the cluster
+    /// neither follows a source nor is demoted, and one of the hosts is not recorded as the source from
+    /// before its promotion.
     fileprivate func isUnfollowed(_ hosts: [SourceLogin.Host]) -> Bool {
         source == nil && demotion == nil && !lacksFormerSource
             && !hosts.allSatisfy((formerSource ?? []).contains)
@@ -39,30 +45,37 @@ extension ClusterDocument {
 }
 
 extension Node {
-    /// See `MemberReport.sourceHosts`.
+    /// The hosts in this member's `standby_source`, for its report to the other members. Without that setting
+    /// the value is nil, or empty while the leader has yet to record the former source. It is always nil on a
+    /// witness.
     var sourceHostsToTell: [SourceLogin.Host]? {
         guard !view.isWitness else { return nil }
         return settings.source?.hosts ?? (document?.lacksFormerSource == true ? [] : nil)
     }
 
-    /// What each data member has last reported.
+    /// The `standby_source` hosts that each data member has last reported, with nil for a member that has
+    /// reported none.
     fileprivate var namedSources: [[SourceLogin.Host]?] {
         (document?.members ?? []).filter { $0.kind == .data }.map {
             $0.id == me ? sourceHostsToTell : report(of: $0.id)?.report.sourceHosts
         }
     }
 
-    /// The hosts that may stay in `standby_source` after a promotion, sorted.
+    /// Returns the sorted hosts that may stay in `standby_source` after a promotion without blocking writes.
     ///
-    /// The hosts that only `cluster demote` has named are not among them: an operator who adds those to the
-    /// setting later wants the cluster to stay closed.
+    /// Hosts that were given only to `matriarch cluster demote` are not included. An operator who adds those
+    /// hosts to the setting later wants the cluster to refuse writes.
     func hostsToExempt() -> [SourceLogin.Host] {
         let created = document?.sourceSince == nil ? document?.source?.login.hosts : nil
         let hosts = namedSources.flatMap { $0 ?? [] } + (created ?? []) + (document?.formerSource ?? [])
         return Set(hosts).sorted { $0.description < $1.description }
     }
 
-    /// An exemption ends once no member names the host any more.
+    /// The next update of the cluster's record of its former source, with a message that describes the
+    /// update; nil if none is due.
+    ///
+    /// A partner site that has stopped answering is forgotten. A former source's host stays exempt from
+    /// blocking writes only as long as some member has that host in `standby_source`.
     fileprivate var nextFormerSource: (document: ClusterDocument, text: String)? {
         guard var document, document.source == nil else { return nil }
         if isPartnerGone {
@@ -96,12 +109,15 @@ extension Node {
         )
     }
 
+    /// Whether this member's own `standby_source` must block writes, because it names a site that the cluster
+    /// should follow but does not.
     var namesUnfollowedSource: Bool {
         guard let hosts = settings.source?.hosts, !view.isWitness else { return false }
         return document?.isUnfollowed(hosts) == true || partner.successor != nil && checksForSuccessor
     }
 
-    /// Why no member may become primary; nil unless a reachable member names an unfollowed source.
+    /// The reason why no member may become the primary. Nil unless this member, or a reachable one, has a
+    /// `standby_source` that names a site that the cluster does not follow.
     var sourceRefusal: String? {
         let other = peers.reports.first { heard in
             guard let hosts = heard.report.sourceHosts, heard.member != me else { return false }

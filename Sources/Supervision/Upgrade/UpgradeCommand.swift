@@ -1,6 +1,7 @@
 import Consensus
 
-/// What an operator asks about a major upgrade.
+/// An operator's request, made with `matriarch upgrade`, to begin, finish, roll back or cancel a major
+/// upgrade.
 public enum UpgradeRequest: Hashable, Codable, Sendable {
     case begin(major: Int, programs: String?, dryRun: Bool)
     case finish(dryRun: Bool)
@@ -69,7 +70,9 @@ extension Node {
         return CommandAnswer(verdict: .accepted, lines: plan(of: upgrade, document), target: me)
     }
 
-    /// Clients wait for the standbys that are near or synchronous, and keep up.
+    /// Whether the upgrade waits for `member` to build its new data directory before clients can write again.
+    /// It waits for each streaming standby with valid data that is in the primary's region or synchronous,
+    /// unless that standby's replay is held back.
     private func isAwaitedInUpgrade(_ member: Member, _ document: ClusterDocument) -> Bool {
         guard member.id != me, member.region == document.primaryRegion || document.countsOn(member.id),
             isReachable(member.id), let heard = report(of: member.id)?.report
@@ -77,8 +80,11 @@ extension Node {
         return heard.dataState == .valid && heard.streaming && heard.isReplayHeld != true
     }
 
-    /// The reserve must be able to take over alone, and another standby must stay for failovers: if possible
-    /// one outside the primary's zone.
+    /// Chooses the reserve, the standby that stays stopped and keeps the old data for a rollback. Returns nil
+    /// if no standby can be spared.
+    ///
+    /// The reserve must be a voter that may be promoted, so that it can take over alone. Another standby must
+    /// remain available for failovers, if possible one outside the primary's zone.
     private func reserve(among awaited: [Member], _ document: ClusterDocument) -> MemberID? {
         let able = awaited.filter { !$0.neverLeads && $0.region == document.primaryRegion }
         guard able.count >= 2 else { return nil }

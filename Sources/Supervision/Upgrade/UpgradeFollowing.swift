@@ -1,6 +1,10 @@
 import Consensus
 
-// The rules by which each member brings its data in line with an upgrade (protocol: Major upgrade).
+// This file has the rules by which each member brings its own data directory in line with the current phase
+// of a major upgrade (protocol: Major upgrade).
+//
+// A standby "relinks" when it builds its new data directory from hard links to its own files and from the
+// primary's upgraded catalogs. The "reserve" is the standby that keeps the old data for a rollback.
 
 extension Rule {
     static let undoUpgrade = Rule(
@@ -85,7 +89,8 @@ extension Rule {
 
     static let cloneOtherSystem = Rule(
         name: "clone-other-system", why: "A member that missed an upgrade or a rollback is cloned again.",
-        // The leader of a standby cluster must first get to its look at the source.
+        // The leader of a standby cluster is exempt until it has reached the source. Otherwise this rule
+        // would keep the leader waiting, and the rule that probes the source would never run.
         applies: {
             $0.holdsOtherSystem && !$0.isReserve && (!$0.followsSourceAsLeader || $0.isSourceReachable)
         },
@@ -114,20 +119,24 @@ extension Node {
         return .order(.upgrade(UpgradePlan(step: step, id: upgrade.id, programs: programs)))
     }
 
-    /// An order about the local files, whichever upgrade they are of.
+    /// Returns the action that performs `step` on the upgrade files on this member's disk, even if those
+    /// files belong to another upgrade than the cluster's current one.
     fileprivate func orderForStage(_ step: UpgradePlan.Step) -> Action {
         guard let stage = postgres.report?.upgrade else { return .wait(nil) }
         return .order(
             .upgrade(UpgradePlan(step: step, id: stage.id, programs: PostgresPrograms(major: stage.major))))
     }
 
-    /// The upgrade has come far enough for the standbys to stop, and may still become or is the cluster's.
+    /// Whether standbys should build their data directories for the new version: the upgrade has at least
+    /// reached `pg_upgrade`, and was neither abandoned nor rolled back.
     var isRelinkWanted: Bool {
         guard let upgrade = view.upgrade else { return false }
         return upgrade.phase == .converting || upgrade.phase == .relinking || upgrade.isInForce
     }
 
-    /// A standby that the switch did not wait for relinks after it, while the primary keeps what it packed.
+    /// Whether this standby may stop and build its data directory for the new version. A standby that the
+    /// upgrade did not wait for does so after the cluster has switched versions, as long as the primary keeps
+    /// the packed catalogs.
     fileprivate var mayRelink: Bool {
         guard isRelinkWanted, let upgrade = view.upgrade, upgrade.member != me, upgrading.failure == nil,
             upgrade.former != nil || !upgrade.isInForce,
@@ -149,7 +158,9 @@ extension Node {
         return replayed >= end.lsn
     }
 
-    /// Writing it also puts the committed document on disk: an agent that starts must know the new data.
+    /// The member's data record with the cluster's new system identifier, which is written before the new
+    /// data directory is installed. The write also puts the committed cluster state on disk, so that a
+    /// restarted agent knows about the switch to the new data.
     fileprivate var installRecord: DataRecord {
         var record = store.data
         (record.system, record.lostBranches) = (document?.systemIdentifier, nil)
@@ -162,10 +173,14 @@ extension Node {
         return record
     }
 
+    /// Whether the upgrade files on this member's disk are no longer needed, either by this member or by a
+    /// reachable standby that still has the old data.
     fileprivate var areUpgradeFilesSpent: Bool {
         guard let stage = postgres.report?.upgrade, !mustUndo, !mustInstall else { return false }
         guard let upgrade = view.upgrade, upgrade.id == stage.id else {
-            // After a crash the state file may hold a document from before the upgrade.
+            // The cluster state does not mention the upgrade that these files belong to. After a crash, that
+            // state may simply be older than the upgrade, so the files are kept until the state is known to
+            // be newer.
             return raft.hard.committed.map { !MajorUpgrade.began(stage.id, after: $0.version) } ?? false
         }
         if upgrade.phase == .abandoned || upgrade.phase == .rolledBack { return true }

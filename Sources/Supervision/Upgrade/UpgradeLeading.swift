@@ -1,6 +1,10 @@
 import Consensus
 
-// The rules by which the leader takes an upgrade from phase to phase (protocol: Major upgrade).
+// This file has the rules by which the Raft leader moves a major upgrade from one phase to the next
+// (protocol: Major upgrade).
+//
+// An upgrade is "undecided" until the cluster switches to the new version or abandons the upgrade. A standby
+// "relinks" when it builds its new data directory from hard links to its own files.
 
 extension Rule {
     static let callOffUpgrade = Rule(
@@ -48,7 +52,8 @@ extension Rule {
             node.ledUpgrade?.phase == .preparing && node.upgradeStage?.step == .prepared
                 && node.jobs.upgrade == nil && node.raft.canPropose && !node.awaitsRestartingStandby
                 && node.backlog(among: node.view.upgrade?.awaited ?? []) == nil
-                // With a state file from before the upgrade, a restarted agent would undo a committed switch.
+                // The upgrade must be in this agent's state file before it proceeds. An agent that restarted
+                // with a state file from before the upgrade would undo a committed switch to the new version.
                 && node.store.ledger.isClean
         },
         action: { $0.advanceUpgrade(to: .stopping) })
@@ -127,15 +132,19 @@ extension Rule {
 }
 
 extension Node {
-    /// The time that the standbys have to replay the rest of the WAL and to relink, without progress.
+    /// How long the upgrade waits without any progress for the standbys to replay the remaining WAL and to
+    /// build their new data directories.
     static let relinkTimeout = Duration.seconds(300)
 
-    /// How long an upgrade waits for a member that does not answer.
+    /// How long an upgrade or its rollback waits for a member that does not answer.
     fileprivate var upgradeTimeout: Duration { max(raft.timings.lease * 3, .seconds(10)) }
 
+    /// The time since which this leader has been waiting in the current phase: the start of the phase or of
+    /// its leadership, whichever is later.
     fileprivate var listensSince: Instant { max(upgrading.since, leadership?.startedAt ?? now) }
 
-    /// The undecided upgrade that this leader began in its present term.
+    /// The upgrade that this leader began in its current term, while the cluster has neither switched to the
+    /// new version nor abandoned the upgrade. Otherwise nil.
     fileprivate var ledUpgrade: MajorUpgrade? {
         guard let upgrade = view.upgrade, upgrade.phase.isUndecided, isLeader else { return nil }
         return upgrade.member == me && upgrade.term == raft.term ? upgrade : nil
@@ -147,7 +156,8 @@ extension Node {
         document.map { .propose($0.advancingUpgrade(to: phase, change), "") } ?? .wait(nil)
     }
 
-    /// Why this leader must abandon the undecided upgrade; nil when it need not.
+    /// The reason why this leader must abandon an upgrade that has not yet switched to the new version; nil
+    /// if there is no such reason.
     fileprivate var upgradeObstacle: String? {
         guard view.upgrade?.phase.isUndecided == true, isLeader else { return nil }
         guard let upgrade = ledUpgrade else { return "a new leader was elected in the meantime" }
@@ -173,7 +183,8 @@ extension Node {
                 "\($0) took too long to prepare its data directory for the new version"
             }
         case .relinking where now - upgrading.since >= upgradeTimeout && raft.canPropose:
-            // A standby may be heard and yet hear nothing, as after a change of its address.
+            // A standby's reports may reach the leader although the leader's messages do not reach the
+            // standby, for example after the standby's address has changed.
             let deaf = standbysToRelink.first { !raft.holdsNewest($0) }
             return deaf.map { "\($0) does not receive the leader's messages" }
         default: return nil
@@ -197,7 +208,8 @@ extension Node {
         upgrading.progressed(at: now)
     }
 
-    /// Clients would be held while these standbys replay.
+    /// Returns a message if one of the `awaited` standbys has a lot of WAL left to replay, and otherwise nil.
+    /// Clients would be unable to write while the upgrade waits for that replay.
     func backlog(among awaited: [MemberID]) -> String? {
         awaited.first(where: hasMuchToReplay).map {
             "\($0) needs about \(replayTime(of: $0).roughly) to replay its WAL, "
@@ -205,7 +217,8 @@ extension Node {
         }
     }
 
-    /// A standby that does not stream at the stop would miss the last WAL.
+    /// Whether the primary's shutdown is delayed, for at most `upgradeTimeout`, because a standby that the
+    /// upgrade waits for is not streaming. That standby would miss the primary's last WAL.
     fileprivate var awaitsRestartingStandby: Bool {
         now - upgrading.since < upgradeTimeout
             && view.upgrade?.awaited.contains { report(of: $0)?.report.streaming == false } == true
@@ -227,7 +240,8 @@ extension Node {
         } ?? []
     }
 
-    /// Why the reserve could not take over with the old data now; nil when it could.
+    /// The reason why the reserve, the standby that keeps the old data for a rollback, could not become the
+    /// primary now. Nil if it could.
     var reserveObstacle: String? {
         guard let upgrade = view.upgrade, let reserve = upgrade.reserve, let document,
             let record = document.member(reserve)

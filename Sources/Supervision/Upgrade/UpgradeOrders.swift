@@ -1,31 +1,37 @@
 public import Consensus
 
-/// The programs of one major version.
+/// Identifies the PostgreSQL binaries of one major version, for use in a major upgrade.
 public struct PostgresPrograms: Hashable, Codable, Sendable {
     public var major: Int
-    /// Where the operator said that they are; nil has them looked for.
+    /// The directory of the binaries, if the operator has named one. If it is nil, the agent searches for the
+    /// binaries.
     public var directory: String?
 
     public init(major: Int, directory: String? = nil) { (self.major, self.directory) = (major, directory) }
 }
 
-/// One step of a major upgrade on one member.
+/// A request to perform one step of a major upgrade on this member.
 public struct UpgradePlan: Hashable, Codable, Sendable {
+    /// The operations that a member performs during a major upgrade.
     public enum Step: Hashable, Codable, Sendable {
-        /// On the running primary: make an empty data directory of the new version, and run a checkpoint.
+        /// The running primary creates an empty data directory for the new version, and runs a checkpoint.
         case prepare
-        /// On the stopped primary: run pg_upgrade, and pack what the standbys need.
+        /// The stopped primary runs `pg_upgrade`, and packs the upgraded catalogs and other files that the
+        /// standbys need.
         case convert
-        /// On a stopped standby: build the new data directory from its own files and from what that member
-        /// has packed. The old data is not changed. `impossible` means that it differs from the primary's.
+        /// A stopped standby builds its new data directory from hard links to its own data files and from the
+        /// files that the member `from` has packed. The old data is not changed. The result `impossible`
+        /// means that the standby's old data differs from the primary's.
         case relink(from: MemberID)
-        /// Put the new data in the place of the old, and take the new programs.
+        /// The member replaces its old data directory with the new one, and switches to the new version's
+        /// binaries.
         case install
-        /// Make the old data usable again after `convert`.
+        /// The primary makes its old data directory usable again after `convert`.
         case undo
-        /// On the open primary: tell the backup repository of the version, and gather statistics if asked.
+        /// The primary, once it accepts writes again, updates the backup repositories for the changed
+        /// version. If `analyzes` is true, it also gathers planner statistics.
         case tend(analyzes: Bool, BackupPolicy?, second: BackupPolicy? = nil)
-        /// Remove the upgrade's files.
+        /// The member removes the files that are left over from the upgrade.
         case tidy
 
         var kind: OrderKind {
@@ -42,18 +48,21 @@ public struct UpgradePlan: Hashable, Codable, Sendable {
     }
 
     public var step: Step
-    /// See `MajorUpgrade.id`.
+    /// The identifier of the upgrade to which this step belongs (see `MajorUpgrade.id`).
     public var id: String
     public var programs: PostgresPrograms
 }
 
-/// How far an upgrade has got in one member's files.
+/// The progress of a major upgrade on one member, as recorded on that member's disk.
 public struct UpgradeStage: Hashable, Codable, Sendable {
+    /// The step that the upgrade has reached in this member's files.
     public enum Step: String, Hashable, Codable, Sendable {
-        /// Nothing but leftovers, should the upgrade end here.
+        /// The upgrade has begun, but has produced nothing usable. If it ends at this step, its files only
+        /// need to be removed.
         case begun = "begun"
         case prepared = "prepared"
-        /// From here on the old data must not be started before `undo`.
+        /// `pg_upgrade` has been started. From this step on, Postgres must not be started on the old data
+        /// directory until `UpgradePlan.Step.undo` has restored it.
         case converting = "converting"
         case converted = "converted"
         case relinked = "relinked"
@@ -66,9 +75,9 @@ public struct UpgradeStage: Hashable, Codable, Sendable {
     public var id: String
     public var major: Int
     public var step: Step
-    /// The system identifier of the new data, once that is complete.
+    /// The system identifier of the new data directory; nil until that directory is complete.
     public var system: UInt64?
-    /// On the member that ran pg_upgrade: that program's warnings; nil when it gave none.
+    /// The warnings that `pg_upgrade` printed. Nil if it printed none, or if it ran on another member.
     public var warnings: [String]?
 
     public init(id: String, major: Int, step: Step, system: UInt64? = nil) {
@@ -76,7 +85,8 @@ public struct UpgradeStage: Hashable, Codable, Sendable {
     }
 }
 
-/// What a standby tells the leader of an undecided upgrade.
+/// The progress that a standby reports to the Raft leader during a major upgrade, until the cluster switches
+/// to the new version or abandons the upgrade.
 public struct UpgradeProgress: Hashable, Codable, Sendable {
     public var id: String
     public var isRelinked: Bool

@@ -1,19 +1,24 @@
 import Consensus
 
-/// What a member remembers of the upgrade in its document.
+/// The in-memory state that one member keeps about the major upgrade in the cluster document (the state that
+/// all members share).
 struct Upgrading: Sendable {
     private var known: (id: String, phase: MajorUpgrade.Phase)?
-    /// When this agent learned of the phase.
+    /// The time when this agent learned of the upgrade's current phase.
     private(set) var since: Instant
-    /// When the leader last saw the work progress that it waits for.
+    /// The time when the Raft leader last saw progress in the upgrade work that it is waiting for.
     private(set) var progressedAt = Instant.zero
-    /// When the last phase that held clients ended; nil during such a phase.
+    /// The time when the upgrade stopped making clients wait. Nil unless the previous phase made clients wait
+    /// and the current phase does not.
     private(set) var holdEndedAt: Instant?
-    /// Why a step towards the new data failed here. It is not tried again in this upgrade.
+    /// The reason why preparing, converting or relinking the data failed on this member; nil if no such step
+    /// has failed. A failed step is not retried in the same upgrade.
     private(set) var failure: String?
-    /// This primary has brought statistics and the backup repository up to date.
+    /// Whether this primary has updated the planner statistics and the backup repository since the change of
+    /// version.
     private(set) var hasMaintained = false
-    /// Why its last attempt at that failed.
+    /// The reason why the last attempt to update the planner statistics and the backup repository failed; nil
+    /// if it did not fail.
     private(set) var tendingFailure: String?
 
     init(_ upgrade: MajorUpgrade?, now: Instant) {
@@ -21,7 +26,9 @@ struct Upgrading: Sendable {
         since = now
     }
 
-    /// - Returns: whether the phase is a new one.
+    /// Records the phase of `upgrade` from a newly committed cluster document.
+    ///
+    /// - Returns: whether the phase differs from the one that was known before.
     mutating func committed(_ upgrade: MajorUpgrade, at now: Instant) -> Bool {
         if let known, known == (upgrade.id, upgrade.phase) { return false }
         if known?.id != upgrade.id { failure = nil }
@@ -46,35 +53,43 @@ struct Upgrading: Sendable {
     mutating func systemChanged() { (hasMaintained, tendingFailure) = (false, nil) }
 }
 
-/// What the rules ask about an upgrade and the local data.
+/// These properties tell the agent's rules how the local data directory relates to a major upgrade.
 extension Node {
-    /// No Postgres takes clients, is started or is promoted until the upgrade reaches its next phase.
+    /// Whether the current phase of an upgrade makes clients wait. No Postgres accepts clients, is started or
+    /// is promoted until the upgrade leaves such a phase.
     var isHeldForUpgrade: Bool { view.upgrade?.phase.holdsClients ?? false }
 
-    /// The time that a primary has to open for the clients that an upgrade has held.
+    /// The time that a primary is given to start accepting writes, after an upgrade has stopped making
+    /// clients wait.
     private static let reopeningTime = Duration.seconds(60)
 
-    /// An upgrade holds the clients, or has held them, and no primary has opened since.
+    /// Whether clients are waiting because of an upgrade. Either the current phase makes them wait, or such a
+    /// phase ended less than `reopeningTime` ago and no primary has accepted writes since.
     var isWaitingForUpgrade: Bool {
         guard let end = upgrading.holdEndedAt else { return isHeldForUpgrade }
         let opened = leadership?.primary.openedAt ?? peers.openBeacon?.at
         return now - end < Node.reopeningTime && opened ?? .zero <= end
     }
 
-    /// The local files of the document's upgrade; nil when there are none, or only another upgrade's.
+    /// The progress of the cluster's current upgrade, as recorded on this member's disk. Nil if the member
+    /// has no upgrade files, or only those of another upgrade.
     var upgradeStage: UpgradeStage? {
         guard let upgrade = view.upgrade, let stage = postgres.report?.upgrade else { return nil }
         return stage.id == upgrade.id ? stage : nil
     }
 
-    /// The local data was the cluster's before an upgrade or a rollback, or was about to become it.
+    /// Whether the local data is an outdated copy of this cluster, with another system identifier. The data
+    /// either dates from before an upgrade or a rollback, or was made for an upgrade that did not take
+    /// effect.
     var holdsOtherSystem: Bool {
         guard let upgrade = view.upgrade, let mine = postgres.report?.systemIdentifier else { return false }
         return mine != document?.systemIdentifier && upgrade.systems.contains(mine)
             && store.data.state != .cloning
     }
 
-    /// This member keeps the old data for a rollback. Data that can't be read for a moment is kept too.
+    /// Whether this member is the reserve, the standby that keeps the old version's data for a rollback. The
+    /// member remains the reserve while its system identifier is temporarily unreadable, so that the data is
+    /// not discarded.
     var isReserve: Bool {
         guard let upgrade = view.upgrade, upgrade.phase.keepsReserve, upgrade.reserve == me else {
             return false
@@ -83,21 +98,26 @@ extension Node {
         return store.data.state == .valid && (mine == nil || mine == upgrade.former?.system)
     }
 
-    /// The cluster's data lies ready beside the local data, or is being moved into its place. It is not whole
-    /// without the settings of a data directory that has been removed.
+    /// Whether the upgraded data directory must be moved into place on this member, or that move must be
+    /// completed. A standby whose old data directory was removed does not install the new one, which is
+    /// incomplete without the old directory's configuration files.
     var mustInstall: Bool {
         guard let stage = upgradeStage, stage.system == document?.systemIdentifier else { return false }
         if stage.step == .relinked, postgres.state == .absent { return false }
         return stage.step != .installed && !isReserve && store.data.state != .cloning
     }
 
-    /// pg_upgrade has worked on the local data, and no switch is known. The state file may be phases behind.
+    /// Whether Postgres must not be started on the local data, because `pg_upgrade` has worked on it and no
+    /// switch to the new version is known. The local upgrade files decide this, because the agent's saved
+    /// cluster state may be several phases behind.
     var isDataBarred: Bool { postgres.report?.upgrade?.step.barsOldData == true && !mustInstall }
 
-    /// pg_upgrade has worked on the local data for an upgrade that did not come about.
+    /// Whether the changes of `pg_upgrade` to the local data must be undone, because the upgrade did not take
+    /// effect.
     var mustUndo: Bool { isDataBarred && !(upgradeStage != nil && view.upgrade?.phase.isUndecided == true) }
 
-    /// Why an upgrade keeps this member from being promoted; nil when none does.
+    /// The reason why this member can't be promoted after an upgrade or a rollback; nil if neither stands in
+    /// the way.
     var upgradeRefusal: String? {
         guard holdsOtherSystem, !mustInstall else { return nil }
         if isReserve {
@@ -113,18 +133,20 @@ extension Node {
             id: upgrade.id, isRelinked: upgradeStage?.step == .relinked, failure: upgrading.failure?.bounded)
     }
 
-    /// The system identifier to which the positions in this member's messages belong; nil in a cluster that
-    /// has had one only.
+    /// The system identifier that this member sends with its WAL positions, to show which data they belong
+    /// to. Nil in a cluster that has never had an upgrade, and so has had only one identifier.
     var systemToTell: UInt64? { view.upgrade == nil ? nil : document?.systemIdentifier }
 
-    /// Whether the member answered a freeze by a document with the same system identifier as this one's.
+    /// Whether the WAL position that `member` reported for a failover (`answer`) belongs to the cluster's
+    /// current system identifier. Positions from before and after an upgrade must not be compared.
     func isOfThisSystem(_ answer: FreezeAnswer, from member: MemberID) -> Bool {
         guard answer.system != nil || view.upgrade != nil else { return true }
         return answer.system ?? report(of: member)?.report.systemIdentifier == document?.systemIdentifier
     }
 
-    /// Called with each committed document. Positions of two systems are never compared, so a change of the
-    /// system identifier drops all that were heard.
+    /// Handles a newly committed cluster document, where `former` is the previous one. If the system
+    /// identifier has changed, all known WAL positions are discarded, because positions of two database
+    /// systems are not comparable. The leader also records an event for each new phase of the upgrade.
     mutating func followUpgrade(after former: ClusterDocument?) {
         guard let upgrade = view.upgrade else { return }
         let system = document?.systemIdentifier
@@ -150,16 +172,18 @@ extension Node {
 }
 
 extension MajorUpgrade {
-    /// An upgrade is named after the last document without it.
+    /// Returns the identifier for a new upgrade, which is made of the `version` of the last cluster document
+    /// before the upgrade.
     static func id(after version: Version) -> String { "\(version.term)-\(version.index)" }
 
-    /// Whether a document of this version is too old to know the upgrade.
+    /// Whether the upgrade `id` began after the cluster document with this `version` was written, so that the
+    /// document cannot mention the upgrade.
     static func began(_ id: String, after version: Version) -> Bool {
         let numbers = id.split(separator: "-").compactMap { UInt64($0) }
         return numbers.count == 2 && version <= Version(term: numbers[0], index: numbers[1])
     }
 
-    /// The phase, as an event and the command say it.
+    /// A description of the current phase, for events and for the output of `matriarch upgrade`.
     public var summary: String { UpgradeStatus(self, warnings: []).summary }
 }
 
