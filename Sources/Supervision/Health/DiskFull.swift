@@ -1,23 +1,26 @@
 import Consensus
 
-// What a member does when a disk is full (ENOSPC), read-only or broken.
+// This file defines what a member does when a disk is full (ENOSPC), read-only or broken.
 //
-// The disk with the WAL. Below `scarceSegments` an alarm is raised. Below `leastSegments` there is a
-// `startObstacle`: Postgres is not started (`await-disk`) and the member is unfit to lead. A primary whose
-// Postgres has stopped on such a disk fails over without a rule of its own: `mustLetGo` ends its claim to the
-// epoch, `disarm-the-dead` disarms the guard, and `spent-epoch` releases the term to the best candidate.
+// When the WAL disk has room for fewer than `scarceSegments` segments, an alarm is raised. Below
+// `leastSegments`, `startObstacle` is set: Postgres is not started (rule `await-disk`), and the member is
+// unfit to be the Raft leader. If a primary's Postgres has stopped on such a disk, the ordinary rules perform
+// the failover. `mustLetGo` makes the member give up the primary role, `disarm-the-dead` withdraws the
+// permission to run Postgres as the primary, and `spent-epoch` hands the leadership to the best candidate.
 //
-// The disk with the state file (protocol: A disk that refuses). What waits for a write goes on waiting, so
-// the member sends nothing that a crash could take back: it takes no new term, vote or document. An open
-// primary switches over (`unwritten-handover`), and any other leader releases its term (`unwritten-release`).
+// When the agent's state file can't be written, everything that depends on the write keeps waiting (protocol:
+// A disk that refuses). The member accepts no new Raft term, casts no vote and stores no new cluster state,
+// so it never sends a message that it could forget in a crash. A working primary switches over (rule
+// `unwritten-handover`), and any other leader gives up its leadership (rule `unwritten-release`).
 //
-// `StorageProbe` measures the free space and `StateWriter` reports failed writes. `ManagedSettings` limits
-// what slots may keep, and a clone checks for room before it begins.
+// `StorageProbe` measures the free space, and `StateWriter` reports failed writes. `ManagedSettings` limits
+// the WAL that replication slots may retain, and a clone checks for free space before it begins.
 
 extension HealthReport {
-    /// With room for fewer WAL segments than this, an alarm is raised.
+    /// An alarm is raised when the WAL disk has room for fewer than this number of WAL segments.
     public static let scarceSegments: UInt64 = 16
-    /// With room for fewer WAL segments than this, Postgres would not get far and is not started.
+    /// Postgres is not started when the WAL disk has room for fewer than this number of WAL segments, because
+    /// it would soon fail again.
 
     public static let leastSegments: UInt64 = 2
 
@@ -43,8 +46,8 @@ extension Rule {
             .release(to: node.restartCandidate, "\(node.me) can't write its state file")
         })
 
-    /// A primary that can't write its state file switches over while it still works
-    /// (protocol: A disk that refuses).
+    /// Switches over to another member if the primary's agent can't write its state file. The switchover is a
+    /// precaution, taken while Postgres still works (protocol: A disk that refuses).
     static let unwrittenHandover = Rule(
         name: "unwritten-handover",
         why: "The agent can't write to its state directory, so it switches the primary over to another "
@@ -72,14 +75,16 @@ extension Rule {
 }
 
 extension Node {
-    /// Why the state file can't be written, for `status` and for the choice of a leader.
+    /// The reason why the agent's state file can't be written, or nil if it can. The reason is shown by
+    /// `matriarch status`, and is considered when a leader is chosen.
     var unwrittenReason: String? { store.writeFailure.map { "its state file can't be written: \($0.error)" } }
 
-    /// Whether there is too little room for WAL to start Postgres. The last report counts however old it is,
-    /// because the probe would report freed space.
+    /// Whether the WAL disk has too little free space to start Postgres. The last health report is used
+    /// however old it is, because the disk probe would have sent a new report if space had been freed.
     var lacksWALSpace: Bool { health.report?.isSpaceGone ?? false }
 
-    /// The free and the required space for WAL, as the reason why Postgres is not started.
+    /// A message that explains why Postgres is not started. It gives the free and the required space on the
+    /// WAL disk, or says that the disk has no free inodes.
     var walSpace: String {
         if let disk = health.report?.disk, disk.lacksInodes {
             return
@@ -96,15 +101,18 @@ extension Node {
             + "Postgres will have to stop"
     }
 
-    /// Why the local Postgres is not started now; nil when it may be.
+    /// The reason why the local Postgres must not be started now, which is a hung or full WAL disk. It is nil
+    /// if the disk is usable.
     var startObstacle: String? { storageHang ?? (lacksWALSpace ? walSpace : nil) }
 
-    /// How long state writes must fail before a switchover, so that a briefly full disk causes none.
+    /// How long writes to the state file must fail before the primary switches over. The delay keeps a
+    /// briefly full disk from causing a switchover.
     static let unwrittenTimeout = Duration.seconds(5)
-    /// The least time between two attempts at such a switchover.
+    /// The minimum time between two attempts to switch over because the state file can't be written.
     static let unwrittenRetry = Duration.seconds(60)
 
-    /// The member that the open primary switches over to because its state file can't be written.
+    /// The member to which this primary should switch over because its state file can't be written. It is nil
+    /// if no such switchover is due or possible.
     var unwrittenTarget: MemberID? {
         guard let since = store.writeFailure?.since, now - since >= Node.unwrittenTimeout,
             switchover.offeredAt.map({ now - $0 >= Node.unwrittenRetry }) ?? true,
@@ -113,7 +121,8 @@ extension Node {
         return candidates.first
     }
 
-    /// Whether this primary may begin a switchover without an operator's command.
+    /// Whether this primary may start an automatic switchover now, that is, one that no operator has
+    /// requested.
     var mayOfferSwitchover: Bool {
         isOpen && !switchover.isRunning && raft.canPropose && document?.switchover == nil
             && document?.loan == nil && !isPaused && !isStopping

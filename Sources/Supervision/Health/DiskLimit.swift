@@ -1,12 +1,14 @@
 public import Consensus
 
-// `disk_read_only_at`: each member warns of its own disk, and the primary refuses applications' writes
-// (protocol: A disk that fills).
+// This file implements the setting `disk_read_only_at`. Each member warns when its own disk approaches that
+// limit. When a disk reaches the limit, the primary refuses writes from applications (protocol: A disk that
+// fills).
 
-/// The disk that has reached `disk_read_only_at`. The keys are those of the status.
+/// Identifies the member whose disk has reached `disk_read_only_at`. The property names are used as JSON keys
+/// in the cluster's status.
 public struct FullDisk: Hashable, Codable, Sendable, CustomStringConvertible {
     public var member: MemberID
-    /// How full it was then.
+    /// The disk's usage at the time when it reached the limit, in percent.
     public var percent: Int
 
     public var description: String { "a disk on \(member) reached \(percent)% usage" }
@@ -46,21 +48,27 @@ extension Rule {
 }
 
 extension Node {
-    /// For a rule before `limit-writes` that may wait for minutes, in which the disk may fill.
+    /// Returns an action that waits for the given `reason`, or the action of the rule `limit-writes` if that
+    /// rule applies. Rules with a higher priority than `limit-writes` use this when they may wait for
+    /// minutes. Otherwise they would block `limit-writes` while clients fill the disk.
     func waitWhileClientsWrite(_ reason: String) -> Action {
         Rule.limitWrites.applies(self) ? Rule.limitWrites.action(self) : .wait(reason)
     }
 }
 
-/// How near one member's disks are to the limit.
+/// How close one member's disks are to the limit `disk_read_only_at`.
 private struct Fullness {
-    /// A few per cent of a small disk do not hold the WAL that is written until the limit is in force.
+    /// The free space on the WAL disk at which a member counts as having reached the limit, whatever its
+    /// usage in percent. On a small disk, the last few percent could not hold the WAL that is written before
+    /// the read-only mode takes effect.
     private static let leastWALBytes: UInt64 = 64 << 20
-    /// Below this much free space for WAL, each point of the margin needs so many bytes.
+    /// The free WAL space that counts as one percentage point of `margin`. Only the space beyond
+    /// `leastWALBytes` is counted, which reduces the margin of a small disk.
     private static let bytesPerPoint: UInt64 = 6 << 20
 
     let disk: FullDisk
-    /// The points that are left below the limit; 0 or less at the limit.
+    /// The number of percentage points that remain below the limit. It is zero or negative once the limit is
+    /// reached.
     let margin: Int
 
     init?(of member: MemberID, percent: Int?, walFreeBytes: UInt64?, limit: Int?) {
@@ -72,12 +80,15 @@ private struct Fullness {
 }
 
 extension Node {
+    /// Whether the local primary is in read-only mode because of a full disk, so that applications' writing
+    /// transactions must be terminated.
     fileprivate var endsWriters: Bool { postgres.applied?.isReadOnly == true && isOpen }
 
-    /// Writes are let in again so many points below the limit.
+    /// Writes are allowed again when disk usage has fallen this many percentage points below the limit.
     private static let writableMargin = 5
-    /// A standby's disk counts while another member's is this near the limit. Otherwise the standby has a
-    /// trouble of its own, which must not stop the cluster.
+    /// A standby's full disk makes the cluster read-only only if another member's disk is also within this
+    /// many percentage points of the limit. A standby that fills up alone has a local problem, which must not
+    /// stop writes for the whole cluster.
     private static let sharedMargin = 15
 
     private var ownFullness: Fullness? {
@@ -86,7 +97,9 @@ extension Node {
             limit: view.diskLimit)
     }
 
-    /// What the document should say. It stays as it is until the primary knows its own disk.
+    /// The value that `fullDisk` should have in the replicated cluster state: the disk because of which
+    /// writes must be refused, or nil if writes are allowed. The current value is kept until the primary has
+    /// measured its own disk.
     fileprivate var wantedFullDisk: FullDisk? {
         guard let document, let limit = view.diskLimit else { return nil }
         guard let own = ownFullness else { return document.fullDisk }
@@ -104,10 +117,13 @@ extension Node {
         return fullest.margin <= 0 ? fullest.disk : nil
     }
 
-    /// Such a standby may not lead, so it must free its WAL even when no primary is left to stream from.
+    /// Whether this member is a standby whose WAL disk is full. Such a standby can't become the leader, so it
+    /// must free WAL space even when there is no primary left to stream from.
     fileprivate var isStandbyOutOfRoom: Bool { postgres.state == .standby && lacksWALSpace }
 
-    /// A primary's checkpoint makes it log whole pages again. A standby's restartpoint costs no WAL.
+    /// Whether the next disk cleanup should force a checkpoint, which lets Postgres remove old WAL. A standby
+    /// always forces one, because a restartpoint writes no WAL. A primary does so only at intervals, because
+    /// after each checkpoint it must write full-page images to the WAL again.
     fileprivate var forcesCheckpointForRoom: Bool {
         guard isOpen else { return true }
         return postgres.applied?.savesSpace == true && space.isCheckpointDue(at: now)
@@ -115,7 +131,8 @@ extension Node {
 
     mutating func watchDiskSpace() { space.observe(margin: ownFullness?.margin) }
 
-    /// How full the local disk is, how soon it reaches the limit, and what grows; nil while it has room.
+    /// A warning that says how full the local disk is, how soon it will reach the limit, and what is growing.
+    /// It is nil while the disk has enough free space.
     var diskWarning: String? {
         guard let survey = space.survey, let disk = health.report?.disk, let limit = view.diskLimit else {
             return nil

@@ -1,30 +1,33 @@
 import Consensus
 
-/// How full a file system is.
+/// The used and free space of one file system.
 public struct DiskUse: Hashable, Codable, Sendable {
-    /// A directory of Postgres on it.
+    /// The path of a Postgres directory on this file system.
     public var path: String
     public var usedBytes: UInt64
-    /// Without the blocks that are reserved for root.
+    /// The free space in bytes, not counting the blocks that are reserved for root.
     public var freeBytes: UInt64
-    /// Both are 0 on a file system without a limit on the number of files.
+    /// The number of inodes in use. Both this value and `freeInodes` are 0 on a file system that does not
+    /// limit the number of files.
     public var usedInodes: UInt64 = 0
     public var freeInodes: UInt64 = 0
 
-    /// The member still keeps the data that a clone has replaced, and is about to remove it.
+    /// Whether the member still keeps its old data directory after being cloned again. That directory is
+    /// about to be removed.
     public var holdsReplacedData: Bool?
 
-    /// With fewer free inodes Postgres can't write a checkpoint.
+    /// The minimum number of free inodes that Postgres needs to write a checkpoint.
     private static let leastInodes: UInt64 = 8
 
     public init(path: String, usedBytes: UInt64, freeBytes: UInt64) {
         (self.path, self.usedBytes, self.freeBytes) = (path, usedBytes, freeBytes)
     }
 
-    /// As `df` or `df -i` shows it, whichever is more: rounded up.
+    /// The usage in percent, rounded up. It is the higher of the block usage that `df` shows and the inode
+    /// usage that `df -i` shows.
     public var percent: Int { max(Self.percent(usedBytes, freeBytes), Self.percent(usedInodes, freeInodes)) }
 
-    /// The inodes are nearer to their end than the bytes.
+    /// Whether a higher percentage of the inodes is in use than of the bytes.
     public var isShortOfInodes: Bool { percent > Self.percent(usedBytes, freeBytes) }
 
     var lacksInodes: Bool { usedInodes > 0 && freeInodes < Self.leastInodes }
@@ -36,35 +39,46 @@ public struct DiskUse: Hashable, Codable, Sendable {
     fileprivate var usableBytes: UInt64 { usedBytes + freeBytes }
 }
 
+/// The parameters of one disk cleanup, in which the agent frees space on a filling disk and finds out what is
+/// growing.
 public struct RoomPlan: Hashable, Codable, Sendable {
-    /// `DiskUse.path` of the disk that fills.
+    /// The path of a Postgres directory on the disk that is filling up, taken from `DiskUse.path`.
     public var path: String
-    /// The data is valid, so a directory that a clone has replaced is no longer needed.
+    /// Whether the member's current data directory is complete and consistent. If so, the old data directory
+    /// that was kept when the member was cloned again can be deleted.
     public var isDataValid: Bool
-    /// Only a checkpoint removes WAL.
+    /// Whether the cleanup forces a checkpoint. Postgres removes old WAL only at a checkpoint.
     public var checkpoints: Bool
-    /// The operator's role, while the transactions of all other roles must not write; nil otherwise.
+    /// The name of the operator's database role while that role is the only one allowed to write, and nil
+    /// otherwise. If it is set, the cleanup terminates the writing transactions of other roles.
     public var onlyWriter: String?
-    /// Set while Postgres is stopped: the round only finds out whether this primary's data would fit.
+    /// The primary from which this standby could be cloned again, or nil for a normal cleanup. It is set when
+    /// the standby is stuck on a full disk. The agent then frees nothing, and only checks whether the
+    /// primary's data would fit on the disk.
     public var source: Upstream?
 }
 
-/// What a member remembers of its fullest disk (protocol: A disk that fills).
+/// Tracks the usage and growth rate of this member's fullest disk, and schedules the cleanups that free space
+/// on it (protocol: A disk that fills).
 struct DiskSpace: Sendable {
+    /// One measurement of the disk's usage, and the time when it was taken.
     private struct Sample {
         let disk: DiskUse
         let at: Instant
     }
 
-    /// The rate of growth is that of the last one or two of these spans.
+    /// The length of one measuring window. The disk's growth rate is computed over the last one to two
+    /// windows.
     private static let span = Duration.seconds(300)
     private static let roundInterval = Duration.seconds(10)
     private static let checkpointInterval = Duration.seconds(60)
 
     private(set) var isFilling = false
-    /// The member keeps little WAL. That lasts longer than `isFilling`, which the saving itself may end.
+    /// Whether this member saves space by retaining as little WAL as possible. This stays true longer than
+    /// `isFilling`, because the saving itself may be what made `isFilling` false.
     private(set) var isSaving = false
-    /// What the last round has found; empty when it failed, and nil before the first.
+    /// The last cleanup's description of what is using the disk. It is empty if that cleanup failed, and nil
+    /// before the first cleanup.
     private(set) var survey: String?
     var full = FullStandby()
     private var lastRound: (end: Instant, took: Duration)?
@@ -74,7 +88,8 @@ struct DiskSpace: Sendable {
     mutating func measured(_ disk: DiskUse?, at now: Instant) {
         guard let disk else { return }
         let sample = Sample(disk: disk, at: now)
-        // The growth before space was freed says nothing of the growth after it.
+        // The measurement starts again after space was freed or when another disk has become the fullest,
+        // because the earlier growth does not predict the later growth.
         guard let known = samples, known.last.disk.path == disk.path,
             disk.usedBytes >= known.older.disk.usedBytes
         else { return samples = (sample, sample, sample) }
@@ -82,7 +97,10 @@ struct DiskSpace: Sendable {
         samples = isNewSpan ? (known.newer, sample, sample) : (known.older, known.newer, sample)
     }
 
-    /// - Parameter margin: how many points the disk is below the limit; nil without a limit.
+    /// Updates `isFilling` and `isSaving` from the current disk usage.
+    ///
+    /// - Parameter margin: The number of percentage points by which the usage is below `disk_read_only_at`,
+    ///   or nil if there is no limit or the usage is unknown.
     mutating func observe(margin: Int?) {
         let margin = margin ?? .max
         isFilling = margin <= 10 || isFilling && margin < 15
@@ -95,7 +113,9 @@ struct DiskSpace: Sendable {
         if plan.checkpoints { lastCheckpoint = now }
     }
 
-    /// A round walks all files twice, so a long rest follows a long one, unless writers are to be ended.
+    /// Returns whether the next disk cleanup is due. A cleanup scans all files twice, so a slow cleanup is
+    /// followed by a pause of four times its duration. The pause is not extended if `endsWriters` is true,
+    /// which means that the cleanup must terminate writing transactions.
     func isRoundDue(endsWriters: @autoclosure () -> Bool, at now: Instant) -> Bool {
         guard isFilling, let (end, took) = lastRound else { return isFilling }
         return now - end >= max(Self.roundInterval, endsWriters() ? .zero : took * 4)
@@ -105,7 +125,8 @@ struct DiskSpace: Sendable {
         lastCheckpoint.map { now - $0 >= Self.checkpointInterval } ?? true
     }
 
-    /// When the disk will be so full if it goes on growing; nil when it does not grow.
+    /// Returns the number of seconds until the disk's usage reaches `percent` at the current growth rate, or
+    /// nil if the usage is not growing.
     func seconds(until percent: Int) -> Double? {
         guard let (older, _, last) = samples, last.disk.usedBytes > older.disk.usedBytes, last.at > older.at
         else { return nil }

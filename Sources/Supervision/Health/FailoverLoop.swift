@@ -1,34 +1,41 @@
 import Consensus
 
-/// A fault of Postgres that a primary had, and that its successor may inherit with the data and the clients.
+/// A crash or hang of a primary's Postgres. The next primary may suffer the same fault, because it has the
+/// same data and the same clients.
 public struct PrimaryFault: Hashable, Codable, Sendable {
+    /// The way in which the primary's Postgres failed.
     enum Kind: String {
         case hang = "hang"
         case crash = "crash"
-        /// The postmaster was killed or stopped by a signal. A series of these only raises the alarm.
+        /// The postmaster was killed or stopped by a signal. If this happens to several primaries in a row,
+        /// an alarm is raised, but failovers continue.
         case signal = "signal"
     }
 
-    /// A `Kind`, as text: a later release may know more of them.
+    /// The raw value of a `Kind`. It is stored as a string because an agent of a later release may report
+    /// kinds that this release does not know.
     var kind: String
-    /// The timeline that the primary wrote on.
+    /// The timeline on which the primary was writing when the fault occurred.
     var timeline: Timeline
-    /// How many primaries in a row had the fault, this one included.
+    /// The number of consecutive primaries that have had this fault, including the primary that reports it.
     var count: Int
 }
 
-/// Ends failovers that cure nothing: the third primary in a row with the same fault keeps the role
-/// (protocol: Health).
+/// Stops a series of failovers that do not fix the problem. The third consecutive primary with the same fault
+/// stays the primary (protocol: Health).
 ///
-/// Each member reports the fault that it last had as primary. A successor continues the count of the member
-/// whose timeline it continues.
+/// Each member reports the last fault that it had as the primary. If a new primary has the same fault, it
+/// continues counting from the count of the member whose timeline it branched from.
 extension Node {
-    /// When this many primaries in a row have had the same fault, the last is not replaced for it.
+    /// The number of consecutive primaries with the same fault at which failovers stop. The last of these
+    /// primaries is not replaced because of that fault.
     static let loopLength = 3
-    /// A primary that works for this long has not inherited a fault, and has recovered from its own.
+    /// How long a primary must run without a fault to count as healthy. A fault after this time is not
+    /// considered inherited from the previous primary, and the primary's own earlier faults are forgotten.
     static let probation = Duration.seconds(120)
 
-    /// The current fault of the local primary. A hung disk does not count, as no successor inherits it.
+    /// The kind of fault that the local primary has now, or nil if it has none. A hung disk is ignored,
+    /// because the next primary would not inherit that fault.
     private var inheritableFault: PrimaryFault.Kind? {
         guard holdsPrimacy, !switchover.isRunning, requests.restart == nil else { return nil }
         if isAlive {
@@ -40,17 +47,20 @@ extension Node {
         return guardReport.hasCrashed ? .crash : guardReport.wasKilled ? .signal : nil
     }
 
-    /// Whether this primary keeps the role despite its current fault.
+    /// Whether this member stays the primary despite its current fault, because failovers have repeatedly
+    /// failed to fix the same fault.
     var breaksLoop: Bool {
         guard hasMetLoop, let kind = inheritableFault, kind != .signal else { return false }
         return health.primaryFault?.kind == kind.rawValue
     }
 
+    /// Whether this primary's recorded fault has occurred on `loopLength` consecutive primaries.
     var hasMetLoop: Bool {
         leadership?.primary.lastFaultAt != nil && health.primaryFault?.count ?? 0 >= Node.loopLength
     }
 
-    /// For `status` and the alarm; nil while there is no loop.
+    /// The description of the failover loop for `matriarch status` and for the alarm, or nil while there is
+    /// no loop.
     var loopAdvice: String? {
         guard hasMetLoop, let primaryFault = health.primaryFault else { return nil }
         if primaryFault.kind == PrimaryFault.Kind.signal.rawValue {
@@ -66,7 +76,8 @@ extension Node {
             + "still works"
     }
 
-    /// Called before each decision.
+    /// Records a new fault of the local primary, or forgets the old fault once the primary has recovered.
+    /// This is called each time before the agent evaluates its decision rules.
     mutating func watchPrimaryFaults() {
         guard let startedAt = leadership?.startedAt, let lineage = view.lineage else { return }
         guard let kind = inheritableFault else { return forgetFault() }
@@ -76,7 +87,8 @@ extension Node {
         let isSuccessor = lineage.epoch == raft.term && now - startedAt < Node.probation
         let before = isSuccessor ? faultsBefore(lineage, of: kind) : 0
         health.primaryFailed(PrimaryFault(kind: kind.rawValue, timeline: lineage.timeline, count: before + 1))
-        // The next decision may give up the role.
+        // The alarm is raised right away, because the agent's next decision may give up the primary role, and
+        // the loop would then no longer be detected.
         if hasMetLoop { watchProblems() }
     }
 

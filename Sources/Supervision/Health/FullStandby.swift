@@ -1,19 +1,23 @@
 import Consensus
 
-// A standby that has stopped on a full disk, or receives nothing there, can't replay the `truncate` or `drop`
-// that has made room on the primary, so it is cloned again (protocol: A disk that fills).
+// This file recovers a standby that has stopped, or receives no WAL, because its disk is full. Such a standby
+// can't replay the TRUNCATE or DROP that has freed space on the primary, so the agent clones it from the
+// primary again (protocol: A disk that fills).
 
-/// What a member remembers of a disk on which its Postgres can't run.
+/// Tracks when a standby with a full disk should next check whether a new clone of the primary would fit, and
+/// the result of the last check.
 struct FullStandby: Sendable {
-    /// A disk that is full for a moment costs no clone.
+    /// How long the disk must be full before the first check. The delay keeps a briefly full disk from
+    /// causing a clone.
     private static let firstWait = Duration.seconds(15)
     private static let askInterval = Duration.seconds(5)
     private static let mostDoublings = 8
 
     private var askAt: Instant?
-    /// Other files may fill the disk again after each clone, so the wait doubles.
+    /// The number of clones that a full disk has caused so far. The initial delay doubles with each clone,
+    /// because files that don't belong to Postgres may fill the disk again every time.
     private var clones = 0
-    /// By the last answer, a clone would have room in the place of the data.
+    /// Whether the last check found that a new clone would fit on the disk once the current data is removed.
     private(set) var fitsClone = false
 
     mutating func observe(isFull: Bool, at now: Instant) {
@@ -62,14 +66,16 @@ extension Node {
         ". Enlarge the disk. Alternatively, if the primary's data shrinks enough to fit, the agent "
         + "frees space by cloning this standby again (unless its replay is delayed or paused)"
 
-    /// The fullest disk has less room than Postgres needs for WAL. That may be the one with the tables.
+    /// Whether this member's fullest disk has less free space than the minimum that Postgres needs for WAL.
+    /// The fullest disk may be the one that holds the tables, and not the WAL disk.
     var hasFullDisk: Bool {
         guard let report = health.report, let disk = report.disk else { return false }
         return disk.freeBytes < report.walSegmentBytes * HealthReport.leastSegments
     }
 
     fileprivate var isStuckOnFullDisk: Bool {
-        // A paused or delayed standby may be the operator's way back, and makes room when it replays.
+        // A running standby whose replay is paused or delayed is not cloned. The operator may need its older
+        // data to undo a mistake, and the standby frees space anyway once it replays its WAL.
         let isStarved = health.isCutOff && !isStreaming && postgres.report?.unpromotable == nil
         return hasFullDisk && (postgres.state == .stopped || isStarved) && hasUsableData
             && !isLeader && !isPrimaryOnRecord

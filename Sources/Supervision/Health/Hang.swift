@@ -1,5 +1,7 @@
 import Consensus
 
+/// The decision rules for a Postgres that hangs, or that is stuck in a shutdown that the agent did not
+/// request.
 extension Rule {
     static let hungFence = Rule(
         name: "hung-fence",
@@ -23,16 +25,19 @@ extension Rule {
 }
 
 extension Node {
-    /// The newest health report, unless it is too old to count.
+    /// The latest report of the health probes, or nil if there is none or it has expired.
     var freshHealth: HealthReport? {
         health.report.flatMap { now - $0.takenAt < HealthReport.validity ? $0 : nil }
     }
 
-    /// Why the local Postgres counts as hung; nil when it works, is only slow, or is not running.
+    /// The reason why the local Postgres is considered hung. It is nil if Postgres works, is merely slow, or
+    /// is not running.
     var hang: String? {
         guard isAlive, suspendedUntil == nil else { return nil }
         if let hang = storageHang ?? damage { return hang }
-        // The poller has waited for half of the default timeout already. A longer one is added to that.
+        // Postgres is reported as unresponsive only after a poll has already waited for half of the default
+        // `hang_timeout`. So this code waits only for the amount by which the configured timeout exceeds the
+        // default.
         if postgres.state == .unresponsive,
             now - (health.unresponsiveSince ?? now) >= settings.hangTimeout - HealthReport.timeout
         {
@@ -47,13 +52,15 @@ extension Node {
         return "connection attempts to Postgres have hung for \(seconds(silence))"
     }
 
-    /// Why the local Postgres refuses all new sessions; nil when its files are in order.
+    /// A message about the missing or corrupt files because of which the local Postgres refuses all new
+    /// sessions. It is nil if no such damage was detected.
     var damage: String? {
         guard isAlive, let error = freshHealth?.damage else { return nil }
         return "files of its data directory are missing or corrupt: \(error)"
     }
 
-    /// Why nothing can be written to the WAL disk. The finding stays after Postgres has ended.
+    /// A message saying that no write to the WAL disk has completed within `hang_timeout`, or nil if the disk
+    /// works. Unlike `hang`, this is still reported after Postgres has exited.
     var storageHang: String? {
         guard let health = freshHealth, health.storageSilence >= settings.hangTimeout else { return nil }
         let error = health.storageError.map { " (\($0))" } ?? ""
@@ -61,21 +68,24 @@ extension Node {
             + error
     }
 
-    /// The error that explains this member's other symptoms, for `status`.
+    /// The serious error that explains this member's other symptoms, as shown by `matriarch status`. It is
+    /// nil if there is no such error.
     var graveError: String? {
         let failure = unwrittenReason ?? postgresFailure ?? hang ?? unkillable
         guard let loopAdvice else { return failure }
         return failure.map { "\($0); \(loopAdvice)" } ?? loopAdvice
     }
 
-    /// A lesser problem of this member: low disk space, a misconfiguration, or refused settings.
+    /// A message about a less serious problem of this member: low disk space, a misconfiguration, or settings
+    /// that Postgres rejected. It is nil if there is no such problem.
     var healthWarning: String? {
         if let diskWarning { return diskWarning }
         if let report = health.report, report.isSpaceScarce { return scarcity(report) }
         return freshHealth?.advice ?? settingsRefusal
     }
 
-    /// Whether there is a Postgres of this cluster to be probed.
+    /// Whether the health probes should run, which is the case while the local Postgres is running and
+    /// belongs to this cluster.
     public var wantsHealthProbes: Bool { isAlive && foreignSystem == nil }
 
     mutating func watchHealth() {
@@ -84,8 +94,8 @@ extension Node {
         health.observe(isUnresponsive: postgres.state == .unresponsive, at: now)
     }
 
-    /// Whether a stop that the agent did not order has lasted so long that Postgres must be waiting for
-    /// clients.
+    /// Whether Postgres is stuck in a shutdown that the agent did not request. If such a shutdown lasts
+    /// longer than `HealthReport.timeout`, Postgres is assumed to be waiting for clients to disconnect.
     var isHalfStopped: Bool {
         health.unaskedStopSince.map { now - $0 >= HealthReport.timeout } ?? false
     }
@@ -93,25 +103,29 @@ extension Node {
     private func seconds(_ duration: Duration) -> String { "\(duration.milliseconds / 1000) s" }
 }
 
-/// A primary that can't commit makes way for another (protocol: Health).
+/// Decides whether a hung primary, which can't commit, is replaced by another member (protocol: Health).
 extension Node {
-    /// Whether the local primary hangs and another member may take over.
+    /// Whether the local primary is hung and must be killed, because another member is able and allowed to
+    /// take over.
     var mustLeaveHung: Bool {
         holdsPrimacy && armedEpoch == raft.term && hang != nil && !switchover.isClosed
             && jobs.foreground?.order.kind != .stop && hangSuccessor != nil
     }
 
-    /// The member that takes over from a hung primary; nil when none may or can.
+    /// The member that would take over if the local primary hangs, or nil if no member is able and allowed to
+    /// take over.
     var hangSuccessor: MemberID? {
         guard let document, document.durability.isQuorum || settings.hangFailover, !breaksLoop else {
             return nil
         }
-        // A member with a hung disk can't answer the next freeze, so the others must be a majority.
+        // A member with a hung disk can't take part in the failover step that stops replication and compares
+        // WAL positions. The other voters must therefore form a majority without this member.
         if storageHang != nil, !othersAreMajority { return nil }
         return restartCandidate
     }
 
-    /// What happens to the local primary because it hangs, as text for the operator.
+    /// A message that tells the operator whether the hung local primary will be replaced, and if not, why
+    /// not.
     var hangOutcome: String {
         if let successor = hangSuccessor {
             return "Postgres will be killed, and \(successor) will take over as primary"
@@ -126,9 +140,10 @@ extension Node {
         return "\(me) stays primary, because no other member can take over"
     }
 
-    /// Why this member should not become primary now, according to the probes.
+    /// The reason why the health probes rule out this member as a new primary, or nil if they do not.
     var healthUnfit: String? {
-        // The only voter has no successor, and must be ready when its disk recovers.
+        // A cluster's only voter is never ruled out. No other member could take over, and this member must be
+        // ready to run the primary as soon as its disk recovers.
         if isAlone { return nil }
         return unkillable ?? hang ?? startObstacle
     }

@@ -1,20 +1,23 @@
 import Consensus
 
-/// Failures that no rule can repair, as text for the operator: the failing step, Postgres' error, the remedy.
+/// Builds the operator's messages about Postgres failures that the agent can't repair by itself. A message
+/// names the step that failed, the error from Postgres, and the remedy.
 extension Node {
-    /// "Postgres is unresponsive: …", with its own error where it gave one.
+    /// A description of the state of Postgres, such as "Postgres is unresponsive". It is followed by the
+    /// error from Postgres or by the progress of WAL replay, if either is known.
     var postgresCondition: String {
         let detail = postgres.report?.error ?? replayText
         return "Postgres is \(postgres.state.rawValue)" + (detail.map { ": \($0)" } ?? "")
     }
 
-    /// Why a standby does not know where its WAL ends.
+    /// The reason why this standby does not yet know the LSN at which its WAL ends.
     var unsettledReason: String {
         postgres.report?.error.map { "the agent can't query Postgres: \($0)" }
             ?? replayText ?? "local WAL is being replayed"
     }
 
-    /// Why the local Postgres is unusable until an operator acts; nil when it works or is making progress.
+    /// The reason why the local Postgres is unusable until an operator intervenes. It is nil if Postgres
+    /// works or is making progress.
     var postgresFailure: String? {
         guard store.data.state == .valid || store.data.state == .joining else { return nil }
         if jobs.failureCount(of: .startStandby) >= Node.startAttempts {
@@ -29,13 +32,15 @@ extension Node {
         return "Postgres accepts no connections and WAL replay makes no progress\(why)\(reinitAdvice)"
     }
 
-    /// The remedy to append to a message about broken data; empty when there is no primary to clone from.
+    /// The advice to append to a message about damaged data, which suggests `matriarch reinit`. It is empty
+    /// if there is no other primary to clone from.
     var reinitAdvice: String {
         guard let primary = openPrimary, primary != me else { return "" }
         return "; fix the cause, or clone the data again: `matriarch reinit \(me)`"
     }
 
-    /// The message about cluster settings that Postgres failed to start with; nil when there are none.
+    /// A message about new cluster-wide settings with which Postgres failed to start, or nil if there are no
+    /// such settings.
     var settingsRefusal: String? {
         guard let refused = postgres.report?.refusedSettings else { return nil }
         let names = refused.names.joined(separator: " ")
@@ -51,12 +56,14 @@ extension Node {
             if store.data.state == .cloning || store.data.state == .rewinding { health.startEnded() }
         case .starting, .unresponsive:
             let segment = postgres.report?.replaySegment
-            // Before replay begins Postgres flushes the data directory, which may take minutes.
+            // The time before WAL replay begins does not count as a stall, because Postgres first flushes the
+            // data directory to disk, which may take minutes.
             guard segment != nil || postgres.state == .unresponsive else { return }
             health.stillStarting(atSegment: segment, at: now)
         }
     }
 
-    /// A start is retried, because it may fail for a passing reason such as a lack of memory.
+    /// The number of failed attempts to start Postgres after which the failure is reported to the operator. A
+    /// single attempt may fail for a temporary reason, such as a lack of memory.
     static let startAttempts = 3
 }

@@ -1,14 +1,17 @@
 import Consensus
 
-/// A primary whose WAL disk works, but far slower than a standby's (docs/internals/health.md: A slow disk).
+/// Raises an alarm when the primary's WAL disk works, but is much slower than the disk of a standby that
+/// could take over (docs/internals/health.md: A slow disk).
 extension Node {
     private static let slowSyncMilliseconds: Int64 = 50
     private static let slowDiskRatio: Int64 = 10
-    /// Standbys on the same slow storage have reported that by then.
+    /// How long the primary's disk must be slower before the alarm is raised. The delay gives standbys on the
+    /// same slow storage time to report that their disks are slow too.
     private static let slowDiskDelay = Duration.seconds(15)
 
-    /// The successor with the fastest disk, if that is much faster.
-    /// A finding lasts down to half of the limits.
+    /// The switchover candidate with the fastest WAL disk, with its write latency and this primary's, in
+    /// milliseconds. It is nil unless the primary's disk is slow and the candidate's is much faster. Once the
+    /// disk counts as slow, both thresholds are halved, so that the alarm does not flap.
     private var fasterDisk: (member: MemberID, theirs: Int64, own: Int64)? {
         guard let own = health.report?.syncMilliseconds else { return nil }
         let judged = health.slowDiskSince == nil ? own : own * 2

@@ -1,11 +1,14 @@
 import Consensus
 
-/// Work that grows with the data has no timeout (docs/internals/replay.md: Waiting for slow work).
+/// Watches the progress of operations whose duration grows with the amount of data, such as a clone or a
+/// rewind. These operations have no timeout (docs/internals/replay.md: Waiting for slow work).
 extension Node {
-    /// The checkpoint before a base backup and the fsync after it show no progress, and may take this long.
+    /// How long an operation may report no progress before it counts as stalled. The checkpoint before a base
+    /// backup and the fsync after it report no progress, and may take this long.
     private static let standstill = Duration.seconds(600)
 
-    /// The running orders of that kind.
+    /// The running jobs whose duration grows with the amount of data: clones, rewinds, WAL fetches, upgrade
+    /// steps and shutdowns without a time limit. Jobs that are merely waiting are left out.
     private var slowJobs: [Job] {
         if jobs.foreground == nil, jobs.upgrade == nil { return [] }
         return [jobs.foreground, jobs.upgrade].compactMap { $0 }.filter { job in
@@ -18,7 +21,8 @@ extension Node {
 
     private func standsStill(_ job: Job) -> Bool { now - (job.progressedAt ?? job.since) >= Node.standstill }
 
-    /// Whether slow work that will end goes on here, so that a command which waits for it has no timeout.
+    /// Whether this member is busy with a long operation that is expected to finish. A command that waits for
+    /// the member does not time out while this is true.
     var isProgressing: Bool {
         isWorkingOffBacklog || switchover.run?.isClosed == false || sessionMove?.isPreparing == true
             || requests.restart?.phase == .checkpointing && jobs.checkpoint != nil

@@ -1,9 +1,11 @@
 public import Consensus
 
-// Whether the local primary is writable, by its lease and its write probe.
+// This file decides whether the local primary is reported as writable. The primary needs a valid lease, and
+// the write probe (a test write that the agent commits every second) must have succeeded recently.
 
 extension Node {
-    /// Until when this node may call itself the writable primary; nil when it is not.
+    /// The time until which this node may report itself as the writable primary, or nil if it is not the
+    /// writable primary.
     public var writableUntil: Instant? {
         guard isOpen || isResuming, let deadline = fence.report?.deadline, let passed = health.writes.passed,
             !health.writes.hasFailed
@@ -13,14 +15,16 @@ extension Node {
         return clientBar == nil ? min(deadline, passed + WriteCheck.validity) : nil
     }
 
-    /// Whether this primary takes clients, so that a probe should check that they can write.
+    /// Whether the local primary accepts clients, so that the agent should check with test writes that
+    /// commits complete.
     public var wantsWriteProbe: Bool { isOpen || isResuming }
 
-    /// A restarted agent has found its primary taking clients under the lease of the previous agent, and has
-    /// not opened it in a term of its own yet.
+    /// Whether a restarted agent has found its primary still accepting clients under the lease of the
+    /// previous agent process, and has not yet taken that primary over in a new Raft term.
     var isResuming: Bool { writesSinceBefore && postgres.state == .primary && !postgres.wasPrimary }
 
-    /// The agent has just started, and a health check would fail only because it has not looked yet.
+    /// Whether the agent has only just started and is still waiting for its first probe results. A health
+    /// check would fail during this time even if nothing is wrong.
     public var isInspecting: Bool {
         if health.sample == nil { return true }
         if view.isWitness { return false }
@@ -28,12 +32,14 @@ extension Node {
         return wantsWriteProbe && health.writes.passed == nil && !health.writes.hasFailed
     }
 
-    /// Whether a decision waits for the standbys' acknowledgements, so that Postgres should be polled often.
+    /// Whether Postgres should be polled more often than usual, because the agent's next decision waits for
+    /// the synchronous standbys to acknowledge WAL.
     public var wantsCloseLook: Bool { keepsSyncStandbys && postgres.securedAt != nil && !isSecured }
 
     var isWritable: Bool { writableUntil.map { now < $0 } ?? false }
 
-    /// Why the open primary here is not writable; nil when it is.
+    /// The reason why the local primary is not writable although it should be accepting clients. It is nil if
+    /// the primary is writable, or if this member is not serving as the primary.
     var writesStandStill: String? {
         guard isOpen, !isWritable else { return nil }
         if let clientBar { return clientBar.reason }
@@ -60,7 +66,8 @@ extension Node {
             remedy: health.writes.hasFailed
                 ? "read the server log on \(me)"
                 : "check the disk of \(me), and the synchronous standbys in `matriarch status`")
-        // The primary is the last to go when the whole cluster is shut down.
+        // The alarm is delayed while any member is being stopped on purpose. When the whole cluster is shut
+        // down, the primary stops last, so its commits may block after its standbys have gone.
         let isPlanned = document?.members.contains { plannedWork(of: $0.id) == .stop } == true
         return isPlanned ? problem.routine(for: StatusReport.outageDelay) : problem
     }

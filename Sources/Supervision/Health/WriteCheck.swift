@@ -1,19 +1,24 @@
 import Consensus
 
-/// Whether the write probe of the local open primary commits (protocol: Writable).
+/// The latest results of the write probe, a test write that the agent commits on the local primary every
+/// second (protocol: Writable).
 ///
-/// No rule reads this. It is what `writable` requires in addition to the lease.
+/// The primary is reported as writable only if it has a valid lease and the probe succeeds. None of the
+/// agent's decision rules reads these results.
 struct WriteCheck: Hashable, Sendable {
-    /// A probe that passed counts for this long after it began: one probe interval plus one probe timeout.
+    /// How long a successful probe stays valid, counted from its start. The value is one probe interval plus
+    /// one probe timeout.
     static let validity = Duration.seconds(3)
 
-    /// When the newest probe that passed had begun.
+    /// The start time of the latest successful probe, or nil if no probe has succeeded yet.
     private(set) var passed: Instant?
-    /// Why the newest probe failed; nil when it passed.
+    /// The reason why the latest probe failed, or nil if it succeeded.
     private(set) var failure: String?
     var hasFailed: Bool { failure != nil }
 
-    /// - Parameter began: nil when the probe failed.
+    /// Records the result of one probe.
+    ///
+    /// - Parameter began: The start time of the probe if it succeeded, or nil if it failed.
     mutating func probed(began: Instant?, error: String?) {
         failure = began == nil ? error?.bounded ?? "no answer in time" : nil
         if let began { passed = began }

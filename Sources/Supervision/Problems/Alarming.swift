@@ -1,30 +1,42 @@
 public import Consensus
 
-/// Makes the one list of problems, and records when an alarm begins and ends (docs/internals/problems.md).
+/// Builds the list of current problems, and records an event whenever an alarm begins or ends
+/// (docs/internals/problems.md).
 extension Node {
-    /// A member that was shut down is away for maintenance this long.
+    /// How long a member may stay shut down for maintenance before the warning about its absence becomes an
+    /// alarm.
     private static let maintenanceTime = Duration.seconds(3600)
-    /// A new agent, or a new primary, has found a lasting fault again by then.
+    /// The time within which a restarted agent or a new primary detects a persisting fault again. Until this
+    /// time has passed, not finding the fault does not prove that it is gone.
     private static let settlingTime = Duration.seconds(20)
-    /// Commits that stall again and again are one alarm.
+    /// How long commits must work before the alarm `writes-stuck` is cleared. With this delay, repeated
+    /// stalls raise one alarm instead of many.
     private static let calmTime = Duration.seconds(20)
+    /// How long the alarm for a failed readiness check is delayed if a restart of Postgres would fix the
+    /// failure.
     private static let repairTime = Duration.seconds(45)
-    /// An ordinary stop is over by then. What its agent raised might not reach the other members.
+    /// The time within which a normal shutdown of the agent completes. A stopping agent neither raises nor
+    /// clears alarms during this time, because the change might not reach the other members before the agent
+    /// exits.
     static let stoppingTime = Duration.seconds(10)
-    /// The other problems of a member that is being stopped only follow from the stop.
+    /// The kinds of problems that can block a shutdown. A stopping member raises only these alarms about
+    /// itself, because its other problems are just consequences of the shutdown.
     private static let stopObstacles: [ProblemKind] = [
         .walSpaceLow, .postgresHung, .stateUnwritten, .workStalled,
     ]
-    /// Each heartbeat carries them.
+    /// The maximum number of problems in a member's status report. The number is limited because every
+    /// heartbeat carries these problems.
     private static let reportLimit = 8
 
     public var alarmRevision: Int { alarms.revision }
     public var alarmMemory: AlarmMemory { alarms.memory(isStopping: isStopping, at: now) }
 
-    /// Called before the first step.
+    /// Restores the alarm state that the previous agent process saved. This must be called before the node
+    /// handles its first event.
     public mutating func inherit(_ memory: AlarmMemory) { alarms.inherit(memory, at: now) }
 
-    /// Takes a problem that the daemon has found on this member, or nil for its end.
+    /// Records a problem that the daemon has detected on this member, and keeps it until `end`. Passing nil
+    /// as `problem` clears the earlier problem of that `kind`.
     public mutating func observe(_ kind: ProblemKind, _ problem: Problem?, until end: Instant) {
         var problem = problem
         problem?.member = me.name
@@ -34,7 +46,8 @@ extension Node {
 
     // MARK: the list
 
-    /// What is found now, and the alarms that are not known to be over.
+    /// Returns the problems that are detected now, plus the active alarms that are not known to have ended,
+    /// grouped by cause.
     func problems(in status: StatusReport) -> [Problem] {
         let found = found(in: status).map(dated)
         let held = alarms.raised.filter { raised in
@@ -48,7 +61,8 @@ extension Node {
         return status.survey.map(inContext)
     }
 
-    /// Corrects a problem by what the status does not say.
+    /// Adjusts the severity and the alarm delay of a problem, using information that this agent has but the
+    /// status report does not contain.
     private func inContext(_ found: Problem) -> Problem {
         var problem = found
         if found.isOf(.notReady), let member = found.member.map({ MemberID($0) }) {
@@ -64,17 +78,21 @@ extension Node {
         {
             (problem.severity, problem.stage) = (.alarm, "overdue")
         } else if found.isOf(.memberLost), !hearsMajority || now - startedAt < raft.timings.lease {
-            // It may be this agent that hears nothing.
+            // No alarm is raised, because the fault may lie with this agent: it may be cut off from the
+            // majority, or may have only just started.
             return found.routine(for: nil)
         } else if found.isOf(.noWrites) || found.isOf(.noQuorum),
             now - (alarms.onset(of: found) ?? now) < raft.timings.lease
         {
-            // Each switchover, and each start of an agent, looks like this for a moment.
+            // The problem is only a warning at first, because every switchover and every start of an agent
+            // briefly looks like an outage.
             problem.isRoutineAtFirst = true
         }
         return problem
     }
 
+    /// Returns the problem with its age filled in. A problem that normal operation may explain is downgraded
+    /// to a warning until its alarm delay has passed.
     private func dated(_ found: Problem) -> Problem {
         let raised = alarms.entry(found.key)
         var problem = found.aged(from: raised?.since ?? alarms.onset(of: found) ?? now, to: now)
@@ -84,7 +102,8 @@ extension Node {
         return problem
     }
 
-    /// For this member's report.
+    /// The problems that this member sends to the other members in its status report, or nil if there are
+    /// none.
     var reportedProblems: [Problem]? {
         let held = alarms.raised.map(\.problem).filter { problem in
             !problem.isShared && !problem.isOf(.notReady) && !problem.isOf(.noQuorum)
@@ -96,7 +115,8 @@ extension Node {
 
     // MARK: beginnings and ends
 
-    /// Called after each step.
+    /// Searches for problems if a search is due, then clears the alarms that have ended and raises those
+    /// whose delay has passed. This is called after each event that the node handles.
     mutating func watchProblems() {
         let local = localProblems
         guard alarms.takeTurnToSurvey(local: local, at: now) else { return }
@@ -117,7 +137,8 @@ extension Node {
         let list = found.map(dated)
         let roots = list.folded()
         for problem in due {
-            // Programs may wait for the other kinds, whatever their cause.
+            // The alarms `member-down` and `vacuum-held` are suppressed if another alarm explains them. All
+            // other kinds are raised whatever their cause, because external programs may wait for them.
             if problem.isOf(.memberDown) || problem.isOf(.vacuumHeld),
                 list.contains(where: { $0.severity == .alarm && $0.explains(problem) })
             {
@@ -127,7 +148,9 @@ extension Node {
         }
     }
 
-    /// The leader does, and without one the first of a majority of voters.
+    /// Returns whether this member is responsible for the cluster-wide alarms. Normally the Raft leader is
+    /// responsible. Without a leader, the first reachable voter is, provided that it can reach a majority of
+    /// the voters.
     private func speaksForCluster(_ status: StatusReport) -> Bool {
         guard status.leader == nil else { return isLeader }
         return status.firstVoterHeard == me.name && hearsMajority
@@ -135,7 +158,9 @@ extension Node {
 
     private var hearsMajority: Bool { heardLeader != nil || document?.voters.isMajority(isReachable) == true }
 
-    /// A new speaker first waits for the others' reports and shared alarms.
+    /// Returns whether this member is the one that raises and clears the alarm for `problem`. A member that
+    /// has just become responsible for the cluster-wide alarms waits four heartbeats, so that it first
+    /// receives the other members' status reports and active alarms.
     private func isMine(_ problem: Problem) -> Bool {
         guard problem.isShared else {
             return problem.member == me.name
@@ -146,10 +171,13 @@ extension Node {
 
     private func mayBegin(_ problem: Problem, _ status: StatusReport) -> Bool {
         switch problem.knownKind {
-        // A copy's hook reaches the people of the original cluster, which has none of its problems.
+        // This machine is a duplicate of a member, so it raises only the alarm about the duplication. Its
+        // alarm hook notifies the operators of the original cluster, which has none of the duplicate's other
+        // problems.
         case _ where duplicates.original != nil: problem.isOf(.duplicateMachine)
         case .noQuorum: status.firstVoterHeard ?? me.name == me.name
-        // Members without a vote report only to a leader.
+        // Non-voters send their status reports only to the leader, so without a leader only a voter can be
+        // declared lost. A new leader first waits one lease duration for the reports.
         case .memberLost:
             leadership.map { now - $0.startedAt >= raft.timings.lease }
                 ?? (document?.voters.contains(MemberID(problem.member ?? "")) == true)
@@ -159,12 +187,15 @@ extension Node {
         }
     }
 
-    /// Only a primary can tell that these are over, and a demoted cluster has none.
+    /// The kinds of problems whose end only a primary can detect. Their alarms are cleared when the cluster
+    /// is demoted to a standby cluster, because a standby cluster has no primary.
     private static let primaryProblems: [ProblemKind] = [
         .durability, .wraparound, .vacuumHeld, .diskReadOnly, .archiveFails, .backupFails, .backupOld,
     ]
 
-    /// Whether an alarm that was not found is over. Its cause may only be out of sight.
+    /// Returns whether an active alarm has really ended, given that the last search did not find its problem.
+    /// The problem may still exist but be undetectable at the moment, as an archiving failure is during a
+    /// failover.
     private func isOver(_ raised: Alarms.Raised, _ status: StatusReport) -> Bool {
         let hasSettled = leadership?.primary.openedAt.map { now - $0 >= Node.settlingTime } ?? false
         let isKnown = !raised.isInherited || now - startedAt >= Node.settlingTime
@@ -221,7 +252,8 @@ extension Node {
 extension StatusReport {
     fileprivate var firstVoterHeard: String? { members.first { $0.voter && $0.reachable }?.name }
 
-    /// Whether the problem is the absence of a member that is there, or of writes that work.
+    /// Returns whether this status report shows that `problem` has ended: either the problem is about an
+    /// absent member that is reachable again, or it is about stuck writes and the cluster is in service.
     fileprivate func hasBack(_ problem: Problem) -> Bool {
         if problem.isOf(.writesStuck) { return isInService }
         return problem.isShared && members.contains { $0.name == problem.member && $0.reachable }

@@ -1,34 +1,42 @@
 import Consensus
 
-/// The shared problems that an event has told of, and whose end none has.
+/// The versioned list of active cluster-wide alarms, which agents send to each other. An alarm is active if
+/// an event has recorded its beginning and no event has recorded its end yet.
 public struct SharedAlarms: Hashable, Codable, Sendable {
     var version = Version.none
     var open: [Problem] = []
 }
 
-/// What an agent leaves to the next one, so that no alarm begins twice or never ends.
+/// The alarm state that an agent saves on disk for the next agent process on the same node. Without it, a
+/// restart of the agent could raise an alarm twice, or never record the alarm's end.
 public struct AlarmMemory: Hashable, Codable, Sendable {
     var own: [Problem] = []
     var shared = SharedAlarms()
-    /// The agent was told to stop. A node's first agent counts as following such a one.
+    /// Whether the agent that saved this state was stopped on purpose. The default is true, so that the first
+    /// start of a node is treated like a start after a planned stop.
     var wasStopped = true
 
     public init() {}
 
+    /// Adds the time that has passed since this state was saved to the age of every alarm.
     public mutating func age(byMilliseconds length: Int64) {
         for index in own.indices { own[index].ageMilliseconds &+= length }
         for index in shared.open.indices { shared.open[index].ageMilliseconds &+= length }
     }
 }
 
-/// Since when each problem has lasted, and which of them events have told of. No rule reads this.
+/// Tracks how long each problem has lasted, and which problems have been raised as alarms by recording an
+/// event. The tracker is updated by a periodic search for problems, called a survey. It serves only for
+/// reporting: none of the agent's decision rules reads it.
 struct Alarms: Sendable {
+    /// An active alarm: a problem whose beginning has been recorded as an event, and whose end has not.
     struct Raised: Sendable {
         var problem: Problem
         let since: Instant
-        /// When a survey last found it.
+        /// The last time at which a survey (the periodic search for problems) found this problem.
         var foundAt: Instant
-        /// An earlier agent raised it, and this one has not found it yet.
+        /// Whether a previous agent process raised this alarm, and the current process has not detected the
+        /// problem itself yet.
         var isInherited = false
 
         init(_ problem: Problem, at now: Instant) {
@@ -40,19 +48,26 @@ struct Alarms: Sendable {
     private static let surveyInterval = Duration.seconds(2)
 
     private(set) var raised: [Raised] = []
-    /// What the last survey found of this member, and as primary of the cluster, for its report.
+    /// The problems that this member includes in its status report, as of the last survey. They are the
+    /// member's own problems and, on the primary, the cluster problems that only the primary can detect.
     private(set) var reported: [Problem] = []
-    /// What the daemon has found.
+    /// The problems that the daemon has detected outside this module, each with the time at which it expires.
     private(set) var outside: [(problem: Problem, until: Instant)] = []
+    /// Whether this agent was started after a planned stop, and has not seen the cluster in service since.
     private(set) var wasStopped = true
-    /// Since when this member speaks for the cluster.
+    /// The time since which this member has been responsible for raising and clearing the cluster-wide
+    /// alarms. It is nil while this member is not responsible.
     private(set) var speakingSince: Instant?
-    /// Changes with each `AlarmMemory` that is worth keeping.
+    /// A counter that increases whenever the alarm state has changed enough that `AlarmMemory` should be
+    /// saved again.
     private(set) var revision = 0
     private var version = Version.none
-    /// A delay does not run while planned work explains the problem.
+    /// For each current problem, the time when it was first found (`found`) and the time when its alarm delay
+    /// began to run (`unexcused`). The delay does not run, and `unexcused` is nil, while the problem has no
+    /// `delay`, for example because planned work explains it.
     private var onsets: [Problem.Key: (found: Instant, unexcused: Instant?)] = [:]
-    /// The member's own alarms that this agent has begun or ended.
+    /// The keys of this member's own alarms that the current agent process has raised or cleared. Reminders
+    /// of these alarms from other members are ignored.
     private var known: Set<Problem.Key> = []
     private var localKinds: [String] = []
     private var surveyAt = Instant.distantPast
@@ -60,15 +75,19 @@ struct Alarms: Sendable {
     func entry(_ key: Problem.Key) -> Raised? { raised.first { $0.problem.key == key } }
     func onset(of problem: Problem) -> Instant? { onsets[problem.key]?.found }
 
+    /// Returns whether `problem` has lasted for its `delay`, so that its alarm may be raised.
     func hasLasted(_ problem: Problem, at now: Instant) -> Bool {
         problem.delay.map { now - (onsets[problem.key]?.unexcused ?? now) >= $0 } ?? false
     }
 
     // MARK: surveys
 
+    /// Makes the next survey due immediately.
     mutating func hurry() { surveyAt = .distantPast }
 
-    /// A hang is over with the kill that it causes, so a change of the local problems waits for nothing.
+    /// Returns whether a survey is due, and if so schedules the next one. A survey is due immediately when
+    /// the kinds of the `local` problems have changed. Otherwise a short-lived problem could be missed: a
+    /// hang, for example, ends as soon as the agent kills the hung Postgres.
     mutating func takeTurnToSurvey(local: [Problem], at now: Instant) -> Bool {
         guard now >= surveyAt || !local.elementsEqual(localKinds, by: { $0.kind == $1 }) else { return false }
         (surveyAt, localKinds) = (now + Self.surveyInterval, local.map(\.kind))
@@ -119,10 +138,13 @@ struct Alarms: Sendable {
         raised.filter { $0.problem.isShared == shared }.map { $0.problem.aged(from: $0.since, to: now) }
     }
 
-    /// Rides on heartbeats and their answers; nil while no shared alarm is open.
+    /// The version of the list of cluster-wide alarms, which is sent with Raft heartbeats and their replies.
+    /// It is nil while no cluster-wide alarm is active.
     var openVersion: Version? { raised.contains { $0.problem.isShared } ? version : nil }
 
-    /// - Returns: the shared alarms, if the sender lacks them.
+    /// Adopts the cluster-wide alarms in a received message if they are newer than this agent's.
+    ///
+    /// - Returns: This agent's cluster-wide alarms if the sender's list is out of date, and nil otherwise.
     mutating func heard(_ envelope: Envelope, at now: Instant) -> SharedAlarms? {
         if let theirs = envelope.alarms, theirs.version > version { adopt(theirs, at: now) }
         let theirs = envelope.alarms?.version ?? envelope.alarmVersion
@@ -135,12 +157,15 @@ struct Alarms: Sendable {
         (version, revision) = (shared.version, revision + 1)
     }
 
+    /// The keys of this member's own active problems that have the severity `alarm`, or nil if there are
+    /// none.
     var ownKeys: [Problem.Key]? {
         if raised.isEmpty { return nil }
         let keys = raised.map(\.problem).filter { !$0.isShared && $0.severity == .alarm }.map(\.key)
         return keys.isEmpty ? nil : keys
     }
 
+    /// Restores the alarms that, according to another member, this member had before its agent was restarted.
     mutating func reminded(of keys: [Problem.Key], at now: Instant) {
         for key in keys where !known.contains(key) && entry(key) == nil {
             guard let kind = ProblemKind(rawValue: key.kind), let member = key.member else { continue }

@@ -1,35 +1,42 @@
 import Consensus
 
-/// The problems of the cluster that its status shows.
+/// Derives the cluster-wide problems from the cluster's status report, and combines them with the problems of
+/// the members.
 extension StatusReport {
-    /// A failover, or the start of all machines, is over sooner.
+    /// How long writes must be unavailable before an alarm is raised. A failover, or a start of all machines,
+    /// takes less time.
     static let outageDelay = Duration.seconds(30)
-    /// A planned shutdown may have much to write.
+    /// How long writes may be unavailable during planned work before an alarm is raised. The delay is long
+    /// because a planned shutdown of Postgres may have a lot of data to flush.
     private static let plannedOutageDelay = Duration.seconds(300)
     private static let sourceDelay = Duration.seconds(15)
 
-    /// The list for every screen. An agent before release 0.5 sends none, so its status is surveyed here.
+    /// The list of problems that every command and status page displays. An agent older than release 0.5
+    /// sends no list, so in that case the list is derived here from the rest of the status report.
     public var problemList: [Problem] { problems ?? survey.folded() }
 
-    /// What is wrong with one member, also where the cause is elsewhere.
+    /// Returns the problems of one member, including those that are listed as consequences of a problem of
+    /// another member or of the cluster.
     public func problems(about member: String) -> [Problem] {
         problemList.flatMap { $0.member == member ? [$0] : $0.consequences.filter { $0.member == member } }
     }
 
-    /// What follows from this status alone.
+    /// All problems that can be derived from this status report alone, not yet grouped by cause.
     var survey: [Problem] {
         outageProblems.filter { !($0.isOf(.noWrites) && primaryTellsOutage) }
             + members.flatMap(problems(of:)) + backupProblems + setupProblems
     }
 
-    /// The primary's own alarm says that clients can't write, and why.
+    /// Whether the primary has a problem of its own that already says that clients can't write, and why. The
+    /// generic `no-writes` problem is then left out.
     private var primaryTellsOutage: Bool {
         members.contains { line in
             line.name == primary && (line.barsClients || line.found.contains { $0.isOf(.writesStuck) })
         }
     }
 
-    /// Whether the cluster does what it is for.
+    /// Whether the cluster is working: it accepts writes or, if it is a standby cluster, it replicates from
+    /// its source cluster.
     public var isInService: Bool { writable || followsSource }
 
     var outageProblems: [Problem] {
@@ -77,7 +84,8 @@ extension StatusReport {
         return isPlanned ? problem.routine(for: Self.plannedOutageDelay) : problem
     }
 
-    /// The site that writes makes the backups.
+    /// The problems with WAL archiving and backups. A standby cluster reports none, because the cluster that
+    /// accepts writes takes the backups.
     private var backupProblems: [Problem] {
         guard source == nil else { return [] }
         let archiving = archive?.failure.map {
@@ -108,7 +116,8 @@ extension StatusReport {
         }
     }
 
-    /// What an operator has chosen, or has yet to finish.
+    /// The warnings and notes about how the operator has set up the cluster, including unfinished work: a
+    /// pause, too few voters, conflicting regions and mixed versions.
     private var setupProblems: [Problem] {
         var found: [Problem] = []
         if paused {

@@ -1,11 +1,15 @@
+/// Groups problems by cause, so that the operator sees each root cause once, with its consequences listed
+/// under it.
 extension Problem {
-    /// The cluster raises it once, whichever member leads. Each member raises its other problems itself.
+    /// Whether this problem's alarm belongs to the whole cluster, and so is raised only once even if the
+    /// leader changes. Every other alarm is raised by the affected member itself.
     var isShared: Bool { member == nil || isOf(.memberLost) || isOf(.memberStopped) }
 
     fileprivate var rank: Int {
         knownKind.flatMap(ProblemKind.allCases.firstIndex) ?? ProblemKind.allCases.count
     }
 
+    /// Returns whether this problem can be the direct cause of `other`.
     func explains(_ other: Problem) -> Bool {
         guard let effect = other.knownKind, kind != other.kind, knownKind?.effects.contains(effect) == true
         else { return false }
@@ -19,17 +23,21 @@ extension Problem {
         return member == other.member || other.absentees?.contains(member) == true
     }
 
-    /// Directly, or through one of its consequences.
+    /// Returns whether this problem can be the cause of `other`, either directly or through one of its
+    /// consequences.
     func accounts(for other: Problem) -> Bool {
         explains(other) || consequences.contains { $0.explains(other) }
     }
 
-    /// The checks that fail when Postgres can't do its present work. The others look ahead.
+    /// The readiness checks whose failure means that Postgres can't do its current work. The other checks
+    /// only predict trouble after a future restart or promotion.
     private static let disabling: [ReadinessCheck] = [.login, .tls, .rules, .space, .replication, .replay]
 }
 
 extension [Problem] {
-    /// Each problem under its first cause, the worst first. A cause is as severe as its consequences.
+    /// Nests each problem under the first problem that can have caused it, and returns the root causes with
+    /// the most severe first. A root cause takes on the severity of its worst consequence if that is higher
+    /// than its own.
     func folded() -> [Problem] {
         var roots: [Problem] = []
         for (_, problem) in map({ ($0.rank, $0) }).sorted(by: { $0.0 < $1.0 }) {
@@ -37,7 +45,7 @@ extension [Problem] {
                 roots.append(problem)
                 continue
             }
-            // These would only repeat the cause.
+            // Problems of these two kinds are dropped, because their text would only repeat the cause.
             if problem.isOf(.memberState) || problem.isOf(.checkFails) { continue }
             roots[cause].consequences.append(problem)
             roots[cause].severity = Swift.max(roots[cause].severity, problem.severity)
@@ -45,6 +53,6 @@ extension [Problem] {
         return roots.sorted { $0.severity > $1.severity }
     }
 
-    /// Causes and consequences alike.
+    /// A flat list of the root causes and all their consequences.
     public var unfolded: [Problem] { flatMap { [$0] + $0.consequences } }
 }

@@ -1,8 +1,10 @@
 import Consensus
 
-/// The problems that only this member can see. Its report carries them to the others.
+/// Finds the problems that only this member can detect. The other members learn of these problems from this
+/// member's status report.
 extension Node {
-    /// A start, or the steps between a failover and a rewind, take less.
+    /// How long a standby may be out of service, or its readiness checks overdue, before an alarm is raised.
+    /// Starting Postgres takes less time, and so do the steps between a failover and a run of pg_rewind.
     private static let idlenessDelay = Duration.seconds(40)
 
     private static let fillingDiskRemedy =
@@ -10,7 +12,8 @@ extension Node {
         + "is gone for good). If WAL is held for the archive, fix archiving. Otherwise "
         + Finding.fullDiskRemedy
 
-    /// Asked at each step, so it builds no text while all is well.
+    /// The problems that this member currently detects on itself. This property is evaluated for every event
+    /// that the agent handles, so it avoids building strings while there is no problem.
     var localProblems: [Problem] {
         var found = alarms.outside.compactMap { now < $0.until ? $0.problem : nil }
         func add(_ kind: ProblemKind, _ cause: String?, _ remedy: @autoclosure () -> String) {
@@ -90,7 +93,9 @@ extension Node {
         ).routine(for: Node.stoppingTime)
     }
 
-    /// This member could do its work and does not, for a reason that has no kind of its own.
+    /// The problem that this member should be working as a standby but is not, for a reason that no more
+    /// specific `ProblemKind` covers. It is nil if the member works, is making progress, or is idle on
+    /// purpose.
     private var idleness: Problem? {
         guard fence.report == nil || !isStreaming && !isLeader, !view.isWitness, isInCluster, !isStopping,
             freshBeacon?.isSource == true, !isProgressing, !isKeptBehind, !isWorkingOffDelay, !isReserve,

@@ -1,9 +1,12 @@
 import Consensus
 
-/// The problems of each member that the status shows.
+/// Derives the problems of individual members from the cluster's status report.
 extension StatusReport {
-    /// Besides the lease after which a member counts as unreachable. Its agent's restart takes less.
+    /// How long a member must be unreachable before the alarm `member-lost` is raised. This delay comes on
+    /// top of the one lease duration of silence after which a member counts as unreachable. Restarting an
+    /// agent takes less time, and so raises no alarm.
     private static let lossDelay = Duration.seconds(15)
+    /// The replication lag, in bytes, above which a standby gets a warning.
     private static let farBehind: UInt64 = 64 << 20
 
     func problems(of member: Line) -> [Problem] {
@@ -12,6 +15,8 @@ extension StatusReport {
             + [lag(of: member), unfollowedTag(of: member)].compactMap { $0 }
     }
 
+    /// Returns the problem that describes an unreachable member, which was either lost or shut down on
+    /// purpose.
     func absence(of member: Line) -> Problem {
         let name = member.name
         var problem = Problem.alarm(
@@ -25,7 +30,8 @@ extension StatusReport {
                 remedy: "on \(name): systemctl start matriarchd; if it is gone for good: "
                     + "matriarch member remove \(name)")
         }
-        // No other member depends on a proxy member.
+        // The absence of a proxy member is only a warning, because no other member depends on a proxy member.
+        // A planned shutdown is only a warning too.
         if member.role == .proxy || member.plannedWork == .stop { problem.severity = .warning }
         problem.ageMilliseconds = member.ageMilliseconds ?? 0
         return problem
@@ -98,7 +104,8 @@ extension StatusReport {
 }
 
 extension Problem {
-    /// One for each check that fails, except for those whose failure is a problem of another kind.
+    /// Returns one `not-ready` problem for each readiness check that fails on `member`. Checks whose failure
+    /// is already reported as a problem of another kind are skipped.
     public static func of(_ all: [ReadinessFault], on member: String) -> [Problem] {
         of(
             each: all.filter { ![.agent, .role, .pending, .postgres, .state].contains(where: $0.isOf) },
@@ -112,7 +119,9 @@ extension Problem {
             var problem = Problem.alarm(
                 .notReady, of: member, part: fault.check, "\(member) is not ready: \(reasons)",
                 remedy: fault.remedy, after: .seconds(fault.isOfSharedService ? 10 : 5))
-            // The name of a damaged relation may be found long after the damage, and another may follow.
+            // The alarm for damaged pages is raised immediately, and again whenever its text changes. The
+            // name of a damaged relation may be found long after the damage, and more damaged relations may
+            // follow.
             if fault.isOf(.checksums) { (problem.stage, problem.delay) = (reasons, .zero) }
             found.append(problem)
         }
@@ -121,7 +130,7 @@ extension Problem {
 }
 
 extension StatusReport.Line {
-    /// The name in the member's tag `replicatefrom=NODE`.
+    /// The node name in this member's `replicatefrom=NODE` tag, or nil if the member has no such tag.
     public var taggedSource: String? {
         let prefix = "replicatefrom="
         return tags.first { $0.hasPrefix(prefix) }.map { String($0.dropFirst(prefix.count)) }

@@ -1,11 +1,15 @@
 import Consensus
 
-/// The write downtime before a primary opened. The keys are those of `matriarch events --json`.
+/// The period without writes that ended when a primary began to accept clients. The coding keys are the JSON
+/// keys that `matriarch events --json` prints.
 public struct Outage: Hashable, Codable, Sendable {
     public var milliseconds: Int64
-    /// No running agent saw it begin, or the primary's did not, or writes may not resume at the opening.
+    /// Whether the real downtime may have been longer than `milliseconds`. This is the case if no running
+    /// agent saw the downtime begin, if the old primary's own agent did not see it begin, or if writes may
+    /// not resume as soon as the new primary accepts clients.
     public var isLowerBound: Bool
-    /// What became of the former primary, where the event's cause would mislead.
+    /// A description of what happened to the former primary. It is nil unless the cause that the event
+    /// records would be misleading by itself.
     public var reason: String?
 
     private enum CodingKeys: String, CodingKey {
@@ -14,20 +18,27 @@ public struct Outage: Hashable, Codable, Sendable {
     }
 }
 
-/// When writes last worked, as far as this agent has seen (docs/internals/problems.md: Downtime).
+/// Tracks the last time at which the cluster accepted writes, as far as this agent has seen. A new primary
+/// uses this time to compute the downtime (docs/internals/problems.md: Downtime).
 struct WriteTrail: Sendable {
-    /// The write probe and the poller look each second, so what they miss began about this much earlier.
+    /// Half of the polling interval. The primary's test write and the agent's poll of Postgres each run once
+    /// per second, so a change that they detect happened about this much earlier on average.
     static let halfLook = Duration.milliseconds(500)
 
+    /// The last time at which writes are known to have worked, or nil if this agent has never seen them work.
     private(set) var last: Instant?
-    /// When the primary last said that writes work; nil once it has said otherwise.
+    /// The time at which the primary last announced that writes work. It is nil once the primary has
+    /// announced that they do not.
     private var flowingAt: Instant?
     private var received: (lsn: LSN, at: Instant)?
-    /// On the primary: when its last write probe that passed had begun, and when that was last looked at.
+    /// The start time of the last successful test write (`passed`), and the time at which the agent last read
+    /// that result (`seen`). It is set only on the primary.
     private var probe: (passed: Instant, seen: Instant)?
-    /// The last write before this primary was suspended.
+    /// The time of the last successful write before this primary's Postgres was suspended, or nil if no such
+    /// time is known.
     private(set) var suspendedAfter: Instant?
-    /// Since then the cluster has followed a source, or an upgrade or its rollback has held clients.
+    /// Whether writes were blocked on purpose at some time after `last`. This happens while the cluster is a
+    /// standby cluster, and while a major upgrade or its rollback keeps clients waiting.
     private(set) var isHeldOnPurpose = false
 
     mutating func worked(at instant: Instant) { (last, isHeldOnPurpose) = (instant, false) }
@@ -36,7 +47,9 @@ struct WriteTrail: Sendable {
         (probe, suspendedAfter) = (passed.map { ($0, now) }, nil)
     }
 
-    /// A primary that has watched its commits until now knows best. The others may hear its beacons late.
+    /// Records that the local primary was suspended. If the primary was checking its commits until just now,
+    /// its last test write is the best estimate of when writes stopped. The other members' estimates are
+    /// worse, because they may receive the primary's announcements late.
     mutating func suspended(at now: Instant) {
         guard let probe, now - probe.seen < Self.halfLook * 3 else { return }
         suspendedAfter = probe.passed
@@ -44,17 +57,22 @@ struct WriteTrail: Sendable {
 
     mutating func heldOnPurpose() { isHeldOnPurpose = true }
 
+    /// Updates the time of the last write from a `Beacon`, which is the primary's status as the leader
+    /// announces it with each heartbeat.
     mutating func heard(_ beacon: Beacon, within heartbeat: Duration, at now: Instant) {
         if beacon.opened {
             worked(at: now - .milliseconds(min(max(0, beacon.stalledMilliseconds ?? 0), 1 << 40)))
         } else if let flowingAt, now - flowingAt <= heartbeat * 2 {
-            // A primary tells at once that it has closed.
+            // A primary announces immediately that it has stopped accepting clients, so writes worked until
+            // now.
             last = now
         }
         flowingAt = beacon.opened && beacon.stalledMilliseconds == nil ? now : nil
     }
 
-    /// Postgres outlives a dead agent until the lease ends, and only its WAL shows that.
+    /// Advances the time of the last write when the local standby has received more WAL. If the primary's
+    /// agent dies, its Postgres keeps accepting writes until the lease expires, and the arriving WAL is the
+    /// only evidence of those writes.
     mutating func polled(_ report: PostgresReport) {
         defer { received = report.streaming ? report.position.map { ($0.lsn, report.takenAt) } : nil }
         guard flowingAt != nil, let received, let lsn = report.position?.lsn, lsn > received.lsn else {
@@ -66,16 +84,19 @@ struct WriteTrail: Sendable {
 }
 
 extension Node {
-    /// When the local primary's writes stopped; nil while its probe passes in time.
+    /// The time at which writes on the local primary stopped completing. It is nil while the agent's test
+    /// writes succeed in time.
     var writesStalledAt: Instant? {
         guard let passed = health.writes.passed ?? leadership?.primary.openedAt,
             health.writes.hasFailed || now - passed > WriteTrail.halfLook * 3
         else { return nil }
-        // They stopped within a second after that, and clients need a moment to come back.
+        // Writes really stopped up to a second after `passed`. The earlier time is used because clients also
+        // need a moment to resume after the stall.
         return passed
     }
 
-    /// Called before each event, which may close the primary.
+    /// Records whether writes currently work, or are blocked on purpose. This is called before the agent
+    /// handles each event, because handling the event may make the primary stop accepting writes.
     mutating func noteWrites() {
         if isPrimaryOnRecord, wantsWriteProbe {
             writeTrail.worked(at: writesStalledAt ?? now)
@@ -84,12 +105,15 @@ extension Node {
         if view.refusesWrites || view.upgrade?.phase.holdsClients == true { writeTrail.heldOnPurpose() }
     }
 
-    /// For this member's report, while no primary is open.
+    /// The time since this member last saw writes work, in milliseconds, for its status report. It is nil
+    /// while a primary accepts clients, and if this agent has never seen writes work.
     var unwrittenMilliseconds: Int64? {
         openPrimary == nil ? writeTrail.last.map { (now - $0).milliseconds } : nil
     }
 
-    /// Nil for the first primary, and for one that has taken writes all along.
+    /// Computes the downtime that preceded `opening`, the event that records that the local primary has begun
+    /// to accept clients. Returns nil for the first primary of a new cluster, for a primary that accepted
+    /// writes without interruption, and in a standby cluster.
     func outage(before opening: EventRecord) -> Outage? {
         let told = peers.reports.compactMap { heard in
             heard.report.unwrittenMilliseconds.map { heard.at - .milliseconds(min(max(0, $0), 1 << 40)) }
@@ -101,7 +125,8 @@ extension Node {
         let last = own ?? (told + [writeTrail.last].compactMap { $0 }).max()
         var length = (now - (last ?? startedAt)).milliseconds
         let phases = Int64(opening.phases.reduce(0) { $0 + $1.milliseconds }.rounded())
-        // Where they begin with the failure, the phases are more exact.
+        // The event lists the durations of the takeover's phases. If their sum is close to the estimate, the
+        // phases began with the failure, and their sum is the more exact value.
         if last != nil, abs(length - phases) < WriteTrail.halfLook.milliseconds { length = phases }
         let former = opening.former ?? me
         let reason: String? =
@@ -112,11 +137,14 @@ extension Node {
                     ? "no reachable agent had seen a working primary since it started (possible "
                         + "cause: the whole cluster was down)" : nil
             }
-        // Postgres has outlived its agent, without which the proxies may have held replies back.
+        // If the phases took clearly longer than the estimate, the old primary's Postgres kept running after
+        // its agent was lost. Without that agent the proxies may have held back replies, so clients may have
+        // seen a longer downtime.
         let wasUnwatched =
             opening.cause == .leaderLost
             && phases - length > (raft.timings.heartbeat + WriteTrail.halfLook).milliseconds
-        // After a stall commits wait for TCP's next retransmission, and the disk limit refuses them.
+        // Writes may not resume immediately in two cases. After a suspension, commits wait for the next TCP
+        // retransmission to the standbys. With a nearly full disk, `disk_read_only_at` refuses writes.
         let mayLast = wasSuspended || document?.fullDisk != nil
         let isLowerBound = last == nil || wasUnwatched || mayLast
         return Outage(milliseconds: length, isLowerBound: isLowerBound, reason: reason)
@@ -127,7 +155,8 @@ extension Node {
         return work == .stop || work == .start && isReachable(member)
     }
 
-    /// Raises one alarm for an opening that no operator has asked for.
+    /// Records a single `failover` alarm if the local primary has begun to accept clients after an unplanned
+    /// outage. Switchovers, restarts and other work that an operator requested raise no alarm.
     mutating func recordFailover(_ opening: EventRecord) {
         guard let outage = opening.outage, opening.cause != .switchover, opening.cause != .returned,
             requests.restart == nil, !wasShutDown(opening.former ?? me),

@@ -1,15 +1,18 @@
 import Consensus
 
-/// What an operator has asked of a member. It is no reason for an alarm.
+/// A stop, restart or start of a member that an operator has requested. The disruption that such work causes
+/// is expected, and is no reason for an alarm.
 enum PlannedWork: String, Sendable {
     case stop = "stop"
     case restart = "restart"
-    /// The member was stopped, and has seen no primary since it started.
+    /// The member has been started after a planned stop, and has not seen a working primary since.
     case start = "start"
 }
 
 extension Node {
-    /// By the member's last report, or by the shared alarms where this agent has heard none.
+    /// Returns the planned work in progress on `member`, or nil if there is none. For another member, the
+    /// answer comes from that member's last status report. An unreachable member also counts as stopped if
+    /// the cluster has a `member-stopped` alarm for it, since this agent may have missed the report.
     func plannedWork(of member: MemberID) -> PlannedWork? {
         if member == me {
             return isStopping ? .stop : requests.restart != nil ? .restart : alarms.wasStopped ? .start : nil
@@ -20,7 +23,8 @@ extension Node {
         return alarms.entry(key) == nil ? told : .stop
     }
 
-    /// Tells all members, since the leader may change before this node exits.
+    /// Announces that this agent is stopping on purpose. The announcement goes to all members and not only to
+    /// the leader, because the leader may change before this agent exits.
     mutating func announceStop() {
         alarms.stopping()
         guard isInCluster else { return }

@@ -1,8 +1,10 @@
 public import Consensus
 
-/// Something that is wrong now (docs/internals/problems.md). The keys are those of `matriarch alarms --json`.
+/// A condition that is currently wrong with the cluster or with one member, together with its remedy
+/// (docs/internals/problems.md). The coding keys are the JSON keys that `matriarch alarms --json` prints.
 public struct Problem: Hashable, Codable, Sendable {
-    /// What tells one problem from another, for as long as it lasts.
+    /// The identity of a problem. The key stays the same for as long as the problem lasts, even if the
+    /// problem's text or severity changes.
     public struct Key: Hashable, Codable, Sendable, CustomStringConvertible {
         public var kind: String
         public var member: String?
@@ -11,27 +13,34 @@ public struct Problem: Hashable, Codable, Sendable {
         public var description: String { [kind, member, part].compactMap { $0 }.joined(separator: "/") }
     }
 
-    /// A `ProblemKind`, as text: a later release may know more of them.
+    /// The raw value of a `ProblemKind`. It is stored as a string because an agent of a later release may
+    /// report kinds that this release does not know.
     public var kind: String
-    /// The subject; nil for the cluster.
+    /// The name of the affected member, or nil if the problem concerns the whole cluster.
     public var member: String?
-    /// The check, slot or repository, where a subject can have several problems of a kind.
+    /// The name of the affected check, replication slot or backup repository. It distinguishes several
+    /// problems of the same kind on one member or cluster, and is nil if no such distinction is needed.
     public var part: String?
     public var severity: Finding.Severity
-    /// A sentence that names the subject.
+    /// A sentence for the operator that says what is wrong, and names the affected member if there is one.
     public var cause: String
     public var remedy: String
     public var ageMilliseconds: Int64 = 0
-    /// Filled in by the daemon, which knows the wall clock: ISO 8601.
+    /// The time at which the problem began, in ISO 8601 format. It is nil until the daemon fills it in,
+    /// because this module does not read the wall clock.
     public var since: String?
     public var consequences: [Problem] = []
-    /// The members whose absence would explain this problem.
+    /// The names of the members whose absence would explain this problem, or nil if there are none. If one of
+    /// these members is down, this problem is listed as a consequence of that member's problem.
     var absentees: [String]?
-    /// An alarm is raised again when this changes, as for one more damaged table.
+    /// A text that identifies how far the problem has developed, or nil if the problem has no stages. The
+    /// alarm is raised again whenever this text changes, for example when one more damaged table is found.
     public var stage: String?
-    /// How long the problem must last before an event tells of it; nil is for ever.
+    /// How long the problem must last before an event is recorded for it. Nil means that no event is ever
+    /// recorded.
     var delay: Duration?
-    /// Ordinary work looks like this for a while, so an alarm shows as a warning during its delay.
+    /// Whether normal operation can briefly look like this problem. If so, an alarm is shown only as a
+    /// warning until `delay` has passed.
     var isRoutineAtFirst = false
 
     private enum CodingKeys: String, CodingKey {
@@ -39,7 +48,7 @@ public struct Problem: Hashable, Codable, Sendable {
         case ageMilliseconds = "age_ms"
     }
 
-    /// A note or a warning. No event tells of it.
+    /// Creates a problem for which no event is recorded, normally a note or a warning.
     init(
         _ severity: Finding.Severity, _ kind: ProblemKind, of member: String? = nil, part: String? = nil,
         _ cause: String, remedy: String
@@ -57,14 +66,19 @@ public struct Problem: Hashable, Codable, Sendable {
         return problem
     }
 
-    /// - Parameter length: nil for as long as it lasts.
+    /// Returns a copy of this problem that is shown only as a warning at first, because normal operation or
+    /// planned work may explain it.
+    ///
+    /// - Parameter length: How long the problem stays a warning before its alarm is raised. With nil, the
+    ///   alarm is never raised.
     func routine(for length: Duration?) -> Problem {
         var problem = self
         (problem.delay, problem.isRoutineAtFirst) = (length, true)
         return problem
     }
 
-    /// As another agent reads it.
+    /// This problem as another agent would decode it from this member's status report. `delay` and
+    /// `isRoutineAtFirst` are reset, because they are not sent.
     var asReported: Problem {
         var problem = routine(for: nil)
         problem.isRoutineAtFirst = false
@@ -77,19 +91,20 @@ public struct Problem: Hashable, Codable, Sendable {
         return problem
     }
 
-    /// Stands between cause and remedy in the text of an event.
+    /// The separator between the cause and the remedy in the text of an event.
     public static let remedyMark = ". What to do: "
 
     public var key: Key { Key(kind: kind, member: member, part: part) }
     public var knownKind: ProblemKind? { ProblemKind(rawValue: kind) }
     public func isOf(_ kind: ProblemKind) -> Bool { self.kind == kind.rawValue }
 
-    /// The cause and what has followed from it.
+    /// The text of the cause, followed by the texts of all its consequences.
     public var text: String {
         cause + (consequences.isEmpty ? "" : ". Also: " + consequences.map(\.cause).joined(separator: "; "))
     }
 
-    /// When it began, by an age that another agent or a file gave.
+    /// Returns the instant at which the problem began, computed from its age. The age is clamped to between
+    /// zero and 100 years, because it may come from another agent or from a file.
     public func beginning(at now: Instant) -> Instant {
         now - .milliseconds(min(max(0, ageMilliseconds), 100 * 365 * 86_400_000))
     }

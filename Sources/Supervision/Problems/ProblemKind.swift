@@ -1,6 +1,8 @@
-/// Programs rely on the raw values. The event that tells of a problem's beginning has the same one.
+/// The kinds of problems that Matriarch reports. The raw values must not change, because external programs
+/// rely on them. The event that is recorded when a problem begins uses the same raw value as its kind.
 ///
-/// A cause stands before its consequences, and lists show problems of one severity in this order.
+/// The order of the cases matters. A cause must be declared before its consequences, and problems of equal
+/// severity are listed in this order.
 public enum ProblemKind: String, CaseIterable, Sendable {
     case splitBrain = "split-brain"
     case duplicateMachine = "duplicate-machine"
@@ -41,7 +43,7 @@ public enum ProblemKind: String, CaseIterable, Sendable {
     case backupFails = "backup-fails"
     case backupOld = "backup-old"
     case verifyFails = "verify-fails"
-    // No event tells of the following.
+    // No event is recorded for the kinds below. They appear only in the list of current problems.
     case memberState = "member-state"
     case keptBehind = "kept-behind"
     case checkFails = "check-fails"
@@ -55,7 +57,7 @@ public enum ProblemKind: String, CaseIterable, Sendable {
     case regionDiffers = "region-differs"
     case versionsDiffer = "versions-differ"
 
-    /// The kinds that a problem of this kind can cause.
+    /// The kinds of problems that a problem of this kind can cause.
     var effects: [ProblemKind] {
         let idleness: [ProblemKind] = [.memberState, .checkFails, .lag, .slotsUnprotected]
         let failure: [ProblemKind] =
@@ -77,7 +79,8 @@ public enum ProblemKind: String, CaseIterable, Sendable {
         }
     }
 
-    /// The event that tells of the end.
+    /// Returns the kind and the text of the event that is recorded when a problem of this kind ends.
+    /// `subject` is the name of the affected member, or "the cluster".
     func ending(on subject: String) -> (kind: EventKind, text: String) {
         switch self {
         case .splitBrain:

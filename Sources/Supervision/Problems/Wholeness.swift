@@ -1,10 +1,14 @@
-/// What `matriarch status --check` makes of the list of problems.
+/// Selects the problems that make `matriarch status --check` fail.
 extension StatusReport {
-    /// Why the cluster is not writable and whole. Each cause stands once, in place of what follows from it.
+    /// Returns the reasons why the cluster does not accept writes or is not fully healthy. A problem that
+    /// follows from another problem is replaced by that root cause, and each root cause is returned only
+    /// once.
     ///
     /// - Parameters:
-    ///   - name: only this member is looked at, beside the cluster's writes.
-    ///   - checks: the members' own, which are newer than their lines in the status.
+    ///   - name: The only member to check, or nil to check all members. Whether the cluster accepts writes is
+    ///     checked in both cases.
+    ///   - checks: Check results that were fetched from the members directly. If given, they replace the
+    ///     older readiness results in this status report.
     public func shortcomings(of name: String? = nil, checks: [MemberCheck]? = nil) -> [Problem] {
         let judged = members.filter { name == nil ? $0.reachable || $0.role != .proxy : $0.name == name }
         let list = problemList
@@ -33,7 +37,7 @@ extension StatusReport {
 }
 
 extension [MemberCheck] {
-    /// The readiness checks that fail on that member.
+    /// Returns the readiness checks that fail on `member`, converted to `ReadinessFault` values.
     public func faults(of member: String) -> [ReadinessFault] {
         filter { $0.node == member && $0.group == MemberCheck.readiness && $0.isFailing }.map { check in
             var fault = ReadinessFault(.agent, check.text, remedy: check.remedy ?? "")

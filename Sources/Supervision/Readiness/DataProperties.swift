@@ -3,7 +3,7 @@ import Consensus
 /// The properties that must be equal between a primary and its physical copies, and that PostgreSQL does not
 /// enforce when a copy starts (docs/internals/differences.md). A property is nil when it is not known.
 public struct DataProperties: Hashable, Codable, Sendable {
-    /// One property that has different values on two members.
+    /// A property whose value differs between two members, together with both values.
     public struct Difference: Hashable, Sendable {
         public enum Property: String, Sendable {
             case checksums = "data_checksums"
@@ -15,7 +15,8 @@ public struct DataProperties: Hashable, Codable, Sendable {
         let own: String
         let other: String
 
-        /// Describes the difference, given the names of the two members.
+        /// Returns a sentence that describes the difference. `member` is the name of the member that has the
+        /// value `own`, and `otherMember` is the name of the member that has the value `other`.
         public func text(on member: String, and otherMember: String) -> String {
             "\(member) has \(property.rawValue) \(own), but \(otherMember) has \(property.rawValue) \(other)"
         }
@@ -31,8 +32,8 @@ public struct DataProperties: Hashable, Codable, Sendable {
         self.architecture = architecture
     }
 
-    /// Compares the properties that both sides know. The files of two members must never be combined, as
-    /// pg_rewind and a major upgrade do, unless the result is empty.
+    /// Returns the properties that are known for both members and have different values. Unless the result is
+    /// empty, the files of the two members must never be combined, as pg_rewind and a major upgrade would do.
     public func differences(from other: DataProperties) -> [Difference] {
         func compare<Value: Equatable>(
             _ property: Difference.Property, _ path: KeyPath<DataProperties, Value?>,

@@ -1,21 +1,26 @@
 import Consensus
 
-/// What follows when a member's data or machine differs from the primary's (docs/internals/differences.md).
+/// Detects members that differ from the primary in data checksums, WAL segment size, CPU architecture or
+/// collations. Such differences raise alarms, block major upgrades, and affect the choice of a switchover
+/// target (docs/internals/differences.md).
 extension Node {
-    /// PostgreSQL 19 can switch checksums while it runs, and a standby replays that a little later.
+    /// How long a standby must differ from the primary before an alarm is raised. PostgreSQL 19 can turn data
+    /// checksums on or off while it runs, and a standby replays that change slightly later.
     private static let differenceDelay = Duration.seconds(10)
 
     func properties(of member: MemberID) -> DataProperties? {
         member == me ? postgres.report?.properties : report(of: member)?.report.properties
     }
 
-    /// Returns nothing while the properties of either member are unknown.
+    /// Returns the properties in which `member` differs from `other`. The result is empty while the
+    /// properties of either member are unknown.
     func differences(of member: MemberID, from other: MemberID) -> [DataProperties.Difference] {
         guard let own = properties(of: member), let theirs = properties(of: other) else { return [] }
         return own.differences(from: theirs)
     }
 
-    /// How this standby differs from the primary. Nil when it does not.
+    /// The current primary, and the properties in which this standby differs from that primary. It is nil if
+    /// there is no difference, or if this member is not a standby.
     private var ownDifferences: (primary: MemberID, all: [DataProperties.Difference])? {
         guard postgres.state == .standby, let primary = view.primary?.member, primary != me else {
             return nil
@@ -24,7 +29,8 @@ extension Node {
         return all.isEmpty ? nil : (primary, all)
     }
 
-    /// The alarm of a standby whose files can't be combined with the primary's.
+    /// The alarm that this standby's `data_checksums` or `wal_segment_size` differs from the primary's, so
+    /// that their files can't be combined. It is nil if neither differs.
     var differenceProblem: Problem? {
         guard let (primary, all) = ownDifferences,
             let difference = all.first(where: { $0.property != .architecture })
@@ -41,7 +47,9 @@ extension Node {
             after: Node.differenceDelay)
     }
 
-    /// Some indexes, such as those of pg_trgm, have another layout on another architecture.
+    /// The readiness fault of a standby whose CPU architecture differs from the primary's, or nil if it does
+    /// not differ. The architecture matters because the layout of some indexes, such as those of pg_trgm,
+    /// depends on it.
     var architectureFault: ReadinessFault? {
         guard let (primary, all) = ownDifferences,
             let difference = all.first(where: { $0.property == .architecture })
@@ -51,8 +59,9 @@ extension Node {
             remedy: "replace \(me) with a machine that has the same CPU architecture as the primary")
     }
 
-    /// Why a major upgrade must not begin: the standbys would get the primary's catalogs and control file
-    /// beside table files of another kind.
+    /// Returns the reason for refusing a major upgrade if a reachable member's data properties differ from
+    /// this primary's, and nil otherwise. The upgrade copies the primary's catalogs and control file to the
+    /// standbys, where they would not match the existing table files.
     func differenceBeforeUpgrade(_ document: ClusterDocument) -> String? {
         for member in document.members where member.id != me && isReachable(member.id) {
             guard let difference = differences(of: member.id, from: me).first else { continue }
@@ -62,12 +71,14 @@ extension Node {
         return nil
     }
 
-    /// The fault by which the member would read the cluster's indexes wrongly. Nil when none is known.
+    /// Returns the readiness fault because of which `member` would read the cluster's indexes incorrectly:
+    /// different collations or a different CPU architecture. Returns nil if no such fault is known.
     func misreading(of member: MemberID) -> ReadinessFault? {
         (member == me ? readiness.verdict : report(of: member)?.report.notReady)?.first(where: \.misreadsData)
     }
 
-    /// See `PostgresReport.areCollationsUnchecked`.
+    /// Returns whether the collations on `member` still need to be verified, because the last collation check
+    /// failed or the libraries have changed since it passed. See `PostgresReport.areCollationsUnchecked`.
     func areCollationsUnchecked(on member: MemberID) -> Bool {
         member == me
             ? postgres.report?.areCollationsUnchecked == true
@@ -78,8 +89,9 @@ extension Node {
         misreading(of: member) != nil || areCollationsUnchecked(on: member)
     }
 
-    /// Chooses the targets of a switchover. Voters come before members that need a vote lent, but any member
-    /// that reads the data correctly comes before one that does not.
+    /// Chooses the possible targets of a switchover from the `voters` and the `spares`, which are non-voters
+    /// that would first have to be given a vote. Members that read the indexes correctly are preferred over
+    /// members that do not. Among members that are equal in this respect, voters are preferred.
     func preferringEqualMembers(voters: [MemberID], spares: () -> [MemberID]) -> [MemberID] {
         let equalVoters = voters.filter { misreading(of: $0) == nil }
         guard equalVoters.isEmpty else { return equalVoters }
@@ -87,7 +99,8 @@ extension Node {
         return [spares.filter { misreading(of: $0) == nil }, voters].first { !$0.isEmpty } ?? spares
     }
 
-    /// The work that the readiness probe has found for the operator.
+    /// The tasks that the readiness checks have found for the operator, such as rebuilding indexes or
+    /// updating extensions, expressed as problems.
     var remainingWorkProblems: [Problem] {
         readiness.remainingWork.compactMap { work in
             switch work.kind {
@@ -97,7 +110,8 @@ extension Node {
                 Problem(
                     .warning, .upgradeWork, of: me.name, part: work.kind.rawValue, "\(me): \(work.cause)",
                     remedy: work.remedy)
-            // The next primary reports these.
+            // Only the primary reports indexes to rebuild and extensions to update. If this member was the
+            // primary before, its successor reports them.
             case .reindex, .extensionUpdates: nil
             }
         }
@@ -105,6 +119,7 @@ extension Node {
 }
 
 extension ReadinessFault {
-    /// Whether queries on the member may miss rows, and its writes as primary may corrupt indexes.
+    /// Whether this fault means that queries on the member may miss rows, and that the member may corrupt
+    /// indexes if it becomes the primary.
     var misreadsData: Bool { isOf(.collations) || isOf(.architecture) }
 }

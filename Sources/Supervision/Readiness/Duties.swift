@@ -1,19 +1,23 @@
 import Consensus
 
-/// What a member would have to do as primary, besides serving clients and standbys.
+/// The tasks that a member would have to perform as the primary, apart from serving clients and standbys. The
+/// readiness checks test in advance whether the member can perform them.
 public struct PrimaryDuties: Hashable, Sendable {
     public var repositories: [RepositoryRank: BackupRepository] = [:]
-    /// How many slots it would keep, for members and for logical consumers.
+    /// The number of replication slots that the member would need as the primary, for the other members and
+    /// for logical replication consumers.
     public var slotCount = 0
-    /// The output plugins of the logical slots, sorted.
+    /// The names of the output plugins that the logical replication slots use, in sorted order.
     public var plugins: [String] = []
     public var hook: String?
-    /// The shared services that other members fail to reach. A change makes this member try again.
+    /// The names of the checks of external services, such as a backup repository, that currently fail on
+    /// other members. A change to this list makes this member run its own checks again.
     var doubts: [String] = []
 }
 
 extension ReadinessFault {
-    /// A repository or a publisher may be down for all members.
+    /// Whether this fault concerns an external service that all members use, namely a backup repository or a
+    /// logical replication publisher. Such a service may be down for all members at once.
     var isOfSharedService: Bool { ReadinessCheck.ofSharedServices.contains(where: isOf) }
 }
 
@@ -22,7 +26,9 @@ extension ReadinessCheck {
 }
 
 extension ReadinessReport {
-    /// See `MemberReport.sharedServices`.
+    /// Whether this member can reach each external service that all members use, keyed by the name of the
+    /// check. It is nil if no such service was checked. The value is sent to the other members as
+    /// `MemberReport.sharedServices`.
     var sharedServices: [String: Bool]? {
         let results = ReadinessCheck.ofSharedServices.compactMap { check -> (String, Bool)? in
             if faults.contains(where: { $0.isOf(check) }) { return (check.rawValue, false) }
@@ -50,7 +56,8 @@ extension Node {
         return duties
     }
 
-    /// A service that no member reaches says nothing against this one.
+    /// Returns whether `fault` concerns an external service that no other member can reach either. Such a
+    /// fault does not make this member unready, because the service itself is probably down.
     func isEverybodys(_ fault: ReadinessFault) -> Bool {
         fault.isOfSharedService
             && !peers.reports.contains { heard in

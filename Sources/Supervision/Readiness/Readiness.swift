@@ -1,12 +1,16 @@
 import Consensus
 
-/// What a member's proofs have found, the verdict on them, and when the member last tried to repair a fault
-/// (protocol: Readiness).
+/// The readiness state of this member: the results of its readiness checks, the faults that count against it,
+/// and the time of its last attempt to repair a fault. The checks test whether the member has everything that
+/// it needs as a primary and as a standby (protocol: Readiness).
 struct Readiness: Sendable {
-    /// How well a member would do as primary. A higher grade is always preferred.
+    /// How suitable a member is to become the primary. The cases are ordered from worst to best, and a member
+    /// with a higher grade is always preferred.
     enum Grade: Comparable, Sendable {
         case barsClients, misreadsData, damaged
-        /// See `PostgresReport.areCollationsUnchecked`. Only `Merit` has this grade, because it is no fault.
+        /// The member's collations still need to be verified (see `PostgresReport.areCollationsUnchecked`).
+        /// This is not a fault, so `init(_:)` never produces this grade. Only `Merit`, which ranks the
+        /// candidates for the primary role, assigns it.
         case unchecked
         case notReady, ready
 
@@ -26,56 +30,68 @@ struct Readiness: Sendable {
         }
     }
 
-    /// A fault must last this long before a restart: a package may be half installed.
+    /// How long a fault must last before a standby's Postgres is restarted to repair it. The delay avoids a
+    /// restart while a package is only half installed.
     private static let restartDelay = Duration.seconds(2)
-    /// The standbys try again when the primary reports a fault, and may then find that they have it too.
+    /// How long a fault must last before the primary switches over to repair it. The delay gives the standbys
+    /// time to repeat their checks after the primary reports the fault, because they may have the same fault.
     private static let switchoverDelay = Duration.seconds(5)
-    /// The least time between two attempts to repair. It doubles with each, since they may repair nothing.
+    /// The shortest and the longest wait between two repair attempts. The wait doubles with each attempt,
+    /// because the attempts may not be fixing anything.
     private static let backoff = Duration.seconds(10)...Duration.seconds(600)
-    /// An attempt after so long a time counts as the first.
+    /// The time without a repair attempt after which the wait between attempts is reset to its minimum.
     private static let calmTime = Duration.seconds(1800)
 
-    /// The last round on the running Postgres; nil before the first.
+    /// The result of the latest run of the readiness checks. It is nil until the checks have run against the
+    /// current Postgres process.
     private(set) var report: ReadinessReport?
-    /// The last round's faults. Those that no restart repairs are kept while Postgres restarts. Nil until
-    /// the probe has reported.
+    /// The faults that the latest run of the checks found, or nil before the first run. While Postgres
+    /// restarts, the faults that a restart does not repair are kept.
     private(set) var found: [ReadinessFault]?
-    /// The last round's findings for the operator. They are kept while Postgres restarts.
+    /// The tasks for the operator that the latest run of the checks found. They are kept while Postgres
+    /// restarts.
     private(set) var remainingWork: [RemainingWork] = []
-    /// Why the member is not ready: its own faults, and what the others have found of it.
+    /// The faults that make this member not ready. They include the faults that the member has found itself,
+    /// and those that other members have found when connecting to it.
     private(set) var verdict: [ReadinessFault] = []
     private(set) var changedAt: Instant?
-    /// When Postgres last ended or was woken.
+    /// The last time at which Postgres exited or was resumed after a suspension, or nil if neither has
+    /// happened.
     private var interruptedAt: Instant?
     private var repairableSince: Instant?
     private var lastRepair: (at: Instant, wait: Duration)?
 
     var grade: Grade { Grade(verdict) }
 
-    /// Whether a restart would repair something, and Postgres would come back from it.
+    /// Whether a restart of Postgres would repair at least one fault, and no fault would keep Postgres from
+    /// starting again.
     var isRepairable: Bool { Self.isRepairable(verdict) }
 
     static func isRepairable(_ verdict: [ReadinessFault]) -> Bool {
         verdict.contains { $0.restartRepairs == true } && !verdict.contains { $0.isOf(.start) }
     }
 
-    /// The fault by which new clients are refused: all of them, or those that verify the certificate.
+    /// The fault because of which new clients can't connect, or nil if there is none. The fault affects
+    /// either all clients, or those that verify the server's TLS certificate.
     var refusal: ReadinessFault? {
         verdict.first { $0.barsClients == true } ?? verdict.first { $0.isOf(.tls) }
     }
 
+    /// Returns whether the readiness checks have run recently enough for their result to be valid.
     func isProven(at now: Instant) -> Bool {
         report.map { now - $0.takenAt < ReadinessReport.validity } ?? false
     }
 
-    /// Whether a restart, or for a primary a switchover, is due.
+    /// Returns whether it is time to attempt a repair. A standby repairs a fault by restarting Postgres, and
+    /// a primary by switching over.
     func isRepairDue(asPrimary: Bool, at now: Instant) -> Bool {
         let delay = asPrimary ? Self.switchoverDelay : Self.restartDelay
         guard let repairableSince, now - repairableSince >= delay else { return false }
         return lastRepair.map { now - $0.at >= $0.wait } ?? true
     }
 
-    /// A round that began before Postgres ended says nothing of the next one.
+    /// Stores the result of a run of the readiness checks. A run that began before Postgres last exited or
+    /// was resumed is ignored, because its result says nothing about the Postgres that is running now.
     mutating func reported(_ new: ReadinessReport) {
         if let interruptedAt, new.takenAt <= interruptedAt { return }
         (report, found, remainingWork) = (new, new.faults, new.remainingWork)

@@ -1,6 +1,7 @@
 import Consensus
 
-// What a restart of a standby or a switchover would repair is repaired (protocol: Readiness).
+// This file repairs failed readiness checks automatically where it can. A standby restarts its Postgres, and
+// a primary switches over to another member (protocol: Readiness).
 
 extension Rule {
     static let restartUnready = Rule(
@@ -17,7 +18,8 @@ extension Rule {
 }
 
 extension Node {
-    /// Nothing is repaired while an operator has paused the cluster, or while it changes otherwise.
+    /// Whether a repair is due and allowed now. Nothing is repaired while the cluster is paused, while this
+    /// agent is stopping, or during a switchover, a major upgrade or a requested restart.
     private var mayRepair: Bool {
         readiness.isRepairDue(asPrimary: isLeader, at: now) && !isPaused && !isStopping
             && document?.switchover == nil
@@ -29,20 +31,24 @@ extension Node {
             && !isReplayPaused
     }
 
-    /// A standby asks until its Postgres has ended, so that no other gets the turn while it still streams.
+    /// Whether this standby asks the primary for permission to restart Postgres. The standby keeps asking
+    /// until its Postgres has exited, so that the primary does not let a second standby restart while this
+    /// standby still appears to be streaming.
     var asksToRestart: Bool {
         readiness.isRepairable && (needsRestart || !isLeader && jobs.foreground?.order.kind == .stop)
     }
 
-    /// A standby that receives nothing needs no turn, since no commit waits for it. During a failover it
-    /// stays up if it can still answer the freeze.
+    /// Whether this standby may restart Postgres now to repair a fault. A streaming standby needs the
+    /// primary's permission. A standby that is not streaming does not, because no commit waits for it. During
+    /// a failover the standby keeps running as long as it accepts connections, because the failover needs its
+    /// WAL position.
     fileprivate var mayRestartUnready: Bool {
         guard needsRestart, jobs.background == nil, mayTry(.stop) else { return false }
         return isStreaming ? freshBeacon?.restarter == me : hasPrimaryBeacon || clientBar != nil
     }
 
-    /// On the primary: the standby that may restart. One at a time, and none while another is on its way
-    /// back.
+    /// The standby that this primary allows to restart Postgres, or nil if none may restart now. Only one
+    /// standby restarts at a time, and none restarts while another standby is still reconnecting.
     var restarter: MemberID? {
         guard peers.reports.contains(where: { $0.report.asksToRestart == true }), isOpen, slotLoader == nil,
             let document, document.switchover == nil, !document.isUpgradeUndecided
@@ -51,7 +57,8 @@ extension Node {
             heard.member != me && isReachable(heard.member) && heard.report.dataState == .valid
                 && document.member(heard.member)?.kind == .data && heard.report.state != .failed
         }
-        // Commits wait only for the primary's own region.
+        // Only the standbys in the primary's region that have no replay delay must be streaming, because
+        // commits wait only for those standbys.
         let near = standbys.filter { heard in
             document.member(heard.member).map { $0.region == document.primaryRegion && !$0.isDelayed } == true
         }
@@ -59,15 +66,20 @@ extension Node {
         return standbys.first { $0.report.asksToRestart == true && $0.report.streaming }?.member
     }
 
-    /// The member that an unready primary switches over to. The standbys restart first.
+    /// The member to which this primary should switch over because it fails a readiness check, or nil if no
+    /// such switchover is due or possible. Unless the primary refuses clients, the switchover waits until the
+    /// standbys have finished their own restarts.
     fileprivate var readySuccessor: MemberID? {
         guard mayRepair, mayOfferSwitchover, let document, !isDocumentChanging(document),
             readiness.refusal != nil || restarter == nil
         else { return nil }
         return successors.first { successor in
-            // A successor that lets clients in is better than a primary that does not.
+            // A successor need not be fully ready if its grade is better than the primary's. For example, any
+            // successor that accepts clients is better than a primary that refuses them.
             let isBetter = grade(of: successor) == .ready || grade(of: successor) > readiness.grade
-            // A restart that is due is no reason to write to the indexes in another order.
+            // A successor whose collations or architecture may differ could corrupt indexes by writing them
+            // in another sort order. That risk is accepted only if the primary refuses all clients, and not
+            // merely because the primary needs a restart.
             if mayMisreadData(successor), clientBar == nil { return false }
             return isBetter && report(of: successor)?.report.isProven != false && !hasMuchToReplay(successor)
                 && slotsLeft(behindBy: successor) == nil
@@ -92,9 +104,12 @@ extension Node {
         return propose(document, "")
     }
 
-    /// Why an operator's switchover must not go to this member: it is less ready than another that could take
-    /// over, lets no client in, or has damaged pages while the primary has none. A member with other
-    /// collations than the primary's must be named.
+    /// Returns the answer that refuses or postpones an operator's switchover to `target`, or nil if the
+    /// target's readiness permits the switchover.
+    ///
+    /// The target is rejected if it is less ready than another possible successor, if it refuses all clients,
+    /// or if it has damaged pages while the primary has none. A target whose collations differ from the
+    /// primary's is accepted only if the operator has named it explicitly (`isNamed`).
     func readinessRefusal(of target: MemberID, isNamed: Bool) -> CommandAnswer? {
         if misreading(of: target) == nil, areCollationsUnchecked(on: target), !isNamed {
             return .tryAgain(
@@ -114,7 +129,8 @@ extension Node {
                     + "`matriarch switchover --to \(target)`")
         }
         let reason = "\(target) is not ready: \(fault.reason); \(fault.remedy)"
-        // The faults of a Postgres that has just been restarted are those of the one before.
+        // The operator is told to try again if the fault may soon disappear. In particular, a target whose
+        // Postgres has just been restarted still reports the faults that were found before the restart.
         let theirs = report(of: target)?.report
         let passes =
             theirs?.isProven == false || theirs?.notReady?.contains { $0.restartRepairs == true } == true

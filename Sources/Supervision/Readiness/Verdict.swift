@@ -1,9 +1,12 @@
 import Consensus
 
-/// What a member tries, and the one verdict that it makes of the results (protocol: Readiness).
+/// Decides which readiness checks this member runs, and combines their results into the list of faults that
+/// make the member not ready. The checks test whether the member could work as a primary and as a standby
+/// (protocol: Readiness).
 extension Node {
-    /// Nil while the probe should rest: Postgres is not in its role, or is being changed. A failover does
-    /// not share the machine with it.
+    /// The parameters for the next run of the readiness checks. It is nil while the checks must not run: when
+    /// Postgres is not running in its assigned role, or is being changed. This also keeps the checks from
+    /// competing with a failover for the machine's resources.
     public var readinessPlan: ReadinessPlan? {
         guard let document, let mine = myRecord, isAlive, foreignSystem == nil, !isStopping,
             isOpen || postgres.state == .standby && !isHeldFrozen && (!isLeader || view.followsSource),
@@ -11,7 +14,8 @@ extension Node {
             jobs.background?.order.kind != .configure, document.switchover == nil,
             !document.isUpgradeUndecided, !isOpeningUnderWay
         else { return nil }
-        // A command that has changed a setting is over before the primary has applied it.
+        // The checks wait until the primary has applied its current configuration, because a command that
+        // changes a setting returns before the setting is applied.
         if isOpen, managedConfiguration(asPrimary: true) != postgres.applied,
             jobs.failure(of: .configure) == nil
         {
@@ -31,13 +35,16 @@ extension Node {
         )
     }
 
-    /// Whether the member may become primary, and nothing is known that would make it refuse a standby.
+    /// Returns whether this member should test a replication connection to `member`. That is the case if
+    /// `member` is or may become the primary, and nothing is known that would make it refuse the connection.
     private func isTriedAsSource(_ member: Member) -> Bool {
         guard member.id != me, let document, isReachable(member.id),
             document.carriesSlots(member) || member.id == document.primary?.member,
             let theirs = report(of: member.id)?.report
         else { return false }
-        // A frozen standby reports `fenced`. What was found of it must last until the failover has chosen.
+        // A standby reports the state `fenced` while a failover has stopped its replication. Such a standby
+        // is still included, because failed connections to it must keep counting until the failover has
+        // chosen the new primary.
         return [.started, .fenced].contains(theirs.state) && theirs.dataState == .valid
             && theirs.role != .none && theirs.securityRevision ?? 0 == document.security?.revision ?? 0
             && !Node.failsLogins(theirs.notReady)
@@ -48,27 +55,33 @@ extension Node {
         return !Node.failsLogins(primary == me ? readiness.found : report(of: primary)?.report.notReady)
     }
 
-    /// A member with such a fault knows it, and the others' failures to reach it are not theirs.
+    /// Returns whether `faults` include one that makes logins fail. A member with such a fault already
+    /// reports it, so failed connections to that member are not counted against the members that attempt
+    /// them.
     private static func failsLogins(_ faults: [ReadinessFault]?) -> Bool {
         faults?.contains { $0.isOf(.login) || $0.isOf(.tls) || $0.barsClients == true } ?? false
     }
 
-    /// The last round's failures, with those members only that should take a connection now.
+    /// The replication connections that failed in the latest run of the checks. Failures are left out if
+    /// their target is not expected to accept a connection now.
     var failedSources: [FailedSource] {
         readiness.report?.failedSources.filter { failed in
             document?.member(failed.member).map(isTriedAsSource) ?? false
         } ?? []
     }
 
-    /// Called once in each step, before the rules.
+    /// Updates the list of faults that make this member not ready. This is called once for each event that
+    /// the node handles, before the decision rules are evaluated.
     mutating func judgeReadiness() {
         guard let found = readiness.found else { return readiness.judged(settings.faults, at: now) }
         let own = found.filter { (!$0.isOf(.proxy) || triesProxy) && !isEverybodys($0) }
         readiness.judged(own + replicationFaults + knownFaults + settings.faults, at: now)
     }
 
-    /// A connection that fails counts against its target, which could not be that member's primary. It
-    /// counts against the member that opens it if that reaches no other either.
+    /// The faults of this member that follow from failed replication connections. A failed connection
+    /// normally counts against its target, because the target could not serve as the connecting member's
+    /// primary. It counts against the connecting member instead if that member can't connect to any other
+    /// member either.
     private var replicationFaults: [ReadinessFault] {
         var faults: [ReadinessFault] = []
         if readiness.report?.workingSources.isEmpty == true, let failed = failedSources.first {
@@ -95,7 +108,8 @@ extension Node {
         )
     }
 
-    /// What other probes have found, and what would keep the member from taking over.
+    /// The faults that were detected outside the readiness checks, such as a hang or an unwritable state
+    /// file, and that would keep this member from taking over as the primary.
     private var knownFaults: [ReadinessFault] {
         var faults: [ReadinessFault] = []
         let refusal = postgres.state == .standby && !isKeptBehind ? postgresRefusal : nil
@@ -111,6 +125,7 @@ extension Node {
         return faults
     }
 
+    /// Adds this member's readiness results to the status report that it sends to the other members.
     func tellReadiness(_ report: inout MemberReport) {
         report.isProven = view.isWitness || readiness.isProven(at: now)
         if !readiness.verdict.isEmpty { report.notReady = readiness.verdict }
@@ -126,29 +141,32 @@ extension Node {
         if readiness.report?.workingSources.isEmpty == true { report.reachesNoSource = true }
     }
 
-    /// By the member's last report. A member counts as ready here until a proof has failed.
+    /// Returns how suitable `member` is to become the primary, according to its last status report. A member
+    /// counts as ready until one of its checks has failed, even if the checks have not run yet.
     func grade(of member: MemberID) -> Readiness.Grade {
         member == me ? readiness.grade : Readiness.Grade(report(of: member)?.report.notReady)
     }
 
-    /// The damaged pages that the member knows of in its own data.
+    /// Returns the fault that describes the damaged pages in the data of `member`, or nil if that member has
+    /// reported no damage.
     func damage(of member: MemberID) -> ReadinessFault? {
         (member == me ? readiness.verdict : report(of: member)?.report.notReady)?.first {
             $0.isOf(.checksums)
         }
     }
 
-    /// The member's worst fault.
+    /// Returns the most serious readiness fault of `member`, or nil if no fault is known.
     func readinessFault(of member: MemberID) -> ReadinessFault? {
         let faults = member == me ? readiness.verdict : report(of: member)?.report.notReady ?? []
         return faults.first { $0.barsClients == true } ?? misreading(of: member) ?? damage(of: member)
             ?? faults.first
     }
 
-    /// Why no new client gets into the local Postgres; nil when clients do.
+    /// The fault because of which the local Postgres refuses all new clients, or nil if clients can connect.
     var clientBar: ReadinessFault? { readiness.verdict.first { $0.barsClients == true } }
 
-    /// Whether the member could stream from `primary`, as far as its proofs tell.
+    /// Returns whether `member` could stream WAL from `primary`, according to the readiness checks of both
+    /// members.
     func canStream(_ member: MemberID, from primary: MemberID) -> Bool {
         let failed = member == me ? failedSources : report(of: member)?.report.failedSources ?? []
         let faults = primary == me ? readiness.verdict : report(of: primary)?.report.notReady

@@ -1,6 +1,6 @@
 import Consensus
 
-/// A setting of Postgres that all members are to have, as the operator gave it.
+/// A Postgres setting that applies to all members, with its name and value as the operator entered them.
 public struct PostgresSetting: Hashable, Codable, Sendable {
     public var name: String
     public var value: String
@@ -11,35 +11,40 @@ public struct PostgresSetting: Hashable, Codable, Sendable {
     }
 }
 
-/// An operator's change to the settings that the whole cluster shares. A nil field stays as it is.
+/// An operator's request to change the cluster-wide settings. A nil field leaves the corresponding setting
+/// unchanged.
 public struct SettingsChange: Hashable, Codable, Sendable {
     public var leaseMilliseconds: Int64?
     public var suspendsPrimary: Bool?
     public var mode: Durability.Mode?
     public var maximumLagOnFailover: UInt64?
-    /// 0 turns it off.
+    /// The new `maximum_replay_time` in milliseconds. The value 0 disables the limit.
     public var maximumReplayMilliseconds: Int64?
     public var tls: Bool?
     public var tlsNames: [String]?
     public var tuning: Bool?
-    /// In per cent; 0 turns it off.
+    /// The new `disk_read_only_at`, as a percentage of disk usage. The value 0 disables the limit.
     public var diskReadOnlyAt: Int?
     public var keepsSessions: Bool?
     public var terminatesTLS: Bool?
-    /// Postgres settings to set on all members.
+    /// The Postgres settings to set on all members.
     public var set: [PostgresSetting] = []
-    /// Postgres settings that go back to the values in each member's own files.
+    /// The names of the Postgres settings whose cluster-wide value is removed. Each member then uses the
+    /// value in its own configuration files.
     public var reset: [String] = []
 
     public init() {}
 
-    /// The change touches only settings of Postgres, by which no agent decides anything.
+    /// Whether the change affects only Postgres settings. The agents base none of their decisions on those
+    /// settings.
     fileprivate var isOfPostgres: Bool { !SharedSetting.allCases.contains { $0.isChanged(by: self) } }
+    /// Whether the change does nothing but reset Postgres settings.
     fileprivate var onlyTakesBack: Bool { isOfPostgres && set.isEmpty }
 }
 
 extension AnswerLine {
-    /// The leader's line for a setting of Postgres that has a new value.
+    /// Returns the line of command output with which the leader confirms that the Postgres setting `name` has
+    /// a new value.
     public static func set(_ name: String) -> Self { .plain("\(name): set on all members") }
 }
 
@@ -57,8 +62,9 @@ extension Rule {
 }
 
 extension Node {
-    /// On the leader: proposes the new values in the document. Each member then applies them to its Postgres
-    /// (protocol: Settings).
+    /// Handles an operator's command to change settings. The leader proposes the new values as a change to
+    /// the cluster document, which is the state that Raft replicates to all members. Each member then applies
+    /// the values to its own Postgres (protocol: Settings).
     mutating func judgeSettings(_ change: SettingsChange, _ document: ClusterDocument) -> CommandAnswer {
         if let reason = settingsBlocked(change, document) { return .tryAgain(reason) }
         if let why = refusal(ofSettings: change) { return .refused(why) }
@@ -75,7 +81,9 @@ extension Node {
         return CommandAnswer(verdict: .accepted, lines: lines)
     }
 
-    /// Why the leader refuses the change. For a dry run any member can tell, except for the round trip.
+    /// Returns the reason why the leader refuses `change`, or nil if the change is acceptable. Any member can
+    /// call this for a dry run, but only the leader can check a new lease duration against the network's
+    /// round-trip time.
     public func refusal(ofSettings change: SettingsChange) -> String? {
         if let why = refusal(of: change) { return why }
         let all = document?.changing(change, by: settings).postgresSettings ?? []
@@ -85,11 +93,14 @@ extension Node {
         return "the cluster-wide Postgres settings may take at most \(mostSettingBytes) bytes"
     }
 
-    /// The shared Postgres settings are limited because every new document carries them.
+    /// The maximum total size of the names and values of the cluster-wide Postgres settings, in bytes. The
+    /// size is limited because every new version of the replicated cluster document contains all of these
+    /// settings.
     private var mostSettingBytes: Int { 16 << 10 }
 
-    /// Why the change cannot begin now, though a later try may. A change of Postgres settings needs a leader
-    /// but no open primary, because one of those settings may be what keeps the primary from opening.
+    /// Returns the reason why `change` must be retried later, or nil if it can begin now. A change to
+    /// Postgres settings needs a Raft leader but no running primary, because one of those settings may be
+    /// what keeps the primary from starting.
     private func settingsBlocked(_ change: SettingsChange, _ document: ClusterDocument) -> String? {
         if change.isOfPostgres {
             if switchover.isRunning { return Node.notNow("a switchover is under way") }
@@ -106,9 +117,12 @@ extension Node {
         return change.onlyTakesBack ? nil : absence(for: change, document)
     }
 
-    /// Names the members that the change must wait for. One that never reported may run the last release,
-    /// which lacks the newest settings. One that misses a longer lease could be forced into a new quorum
-    /// while the others still write under that lease.
+    /// Returns a message that lists the absent members for which `change` must wait, or nil if there are
+    /// none.
+    ///
+    /// A member that has never sent a status report may run the previous release, which lacks the newest
+    /// settings. A longer lease must reach every member: after `matriarch quorum force`, a member that knows
+    /// only the shorter lease would not wait long enough for the old primary to stop writing.
     private func absence(for change: SettingsChange, _ document: ClusterDocument) -> String? {
         let isLonger = change.leaseMilliseconds.map { $0 > document.leaseMilliseconds } ?? false
         let isNew = [SharedSetting.leaseExpiry, .maximumReplayTime, .proxyTLS]
@@ -125,7 +139,8 @@ extension Node {
             + "remove \(first)`)"
     }
 
-    /// Names a member whose agent is of another version.
+    /// A message that names a member whose agent version differs from this agent's, or nil if no such member
+    /// is known.
     var mixedVersions: String? {
         for member in document?.servers.map(\.id) ?? [] {
             let version = report(of: member)?.report.agentVersion ?? settings.agentVersion
@@ -137,8 +152,10 @@ extension Node {
         return nil
     }
 
-    /// Refuses mixed agent versions, because another version might not know the settings and drop them when
-    /// it leads. Also refuses a lease that is too short for the round trip to the voters.
+    /// Returns the reason for refusing `change`, or nil if there is none. A change is refused while the
+    /// agents run different versions, because an agent of another version might not know the settings, and
+    /// would drop them when it becomes the leader. A lease that is too short for the round trip to the voters
+    /// is refused too.
     private func refusal(of change: SettingsChange) -> String? {
         if change.onlyTakesBack { return nil }
         if let mixedVersions { return mixedVersions }
@@ -154,10 +171,12 @@ extension Node {
             + "longer lease_duration"
     }
 
-    /// The lease to propose, in milliseconds; nil when no change is wanted, or one is under way.
+    /// The lease duration that the leader should propose next, in milliseconds. It is nil if no change was
+    /// requested, or if the change is already in progress or must wait.
     ///
-    /// A longer lease waits until every member but the proxies has the request on disk. A member that is
-    /// forced into a new quorum must know how long the others may still write.
+    /// A longer lease is proposed only after every member, except proxy members, has stored the request on
+    /// disk. After `matriarch quorum force`, the remaining members must know how long the old primary may
+    /// still accept writes.
     var nextLease: Int64? {
         guard let wanted = view.wantedLease, !raft.isLeaseAnnounced, let document else { return nil }
         let isLonger = wanted > document.leaseMilliseconds
@@ -175,11 +194,14 @@ extension ClusterDocument {
         return next
     }
 
-    /// A change to `off` stops all waiting for standbys. After a change from `off` the synchronous set is the
-    /// primary alone, and standbys join as usual once they have caught up (protocol: Durability).
+    /// Returns a copy of the cluster document with `synchronous_mode` set to `mode`. After a change to `off`,
+    /// commits no longer wait for any standby. After a change from `off`, the set of synchronous members
+    /// starts with only the primary, `me`, and standbys are added as usual once they have caught up
+    /// (protocol: Durability).
     func changing(_ mode: Durability.Mode, by me: MemberID) -> ClusterDocument {
         var wanted = mode
-        // A cluster that has reached quorum mode never leaves it by `auto`.
+        // Setting the mode to `auto` never takes a cluster that already uses synchronous replication back to
+        // asynchronous replication.
         if mode == .automatic, durability.isQuorum { wanted = .quorum }
         guard wanted != durability.mode else { return self }
         let keepsSyncSet = durability.isQuorum && wanted != .off
@@ -191,8 +213,9 @@ extension ClusterDocument {
 }
 
 extension ClusterDocument {
-    /// One line for each setting that differs from `old`. The values of Postgres settings are left out: they
-    /// may be secrets, and everybody can read events.
+    /// Returns one line of text for each setting whose value differs from that in `old`. The values of
+    /// Postgres settings are omitted, because they may be secrets and the lines appear in events, which
+    /// everybody can read.
     fileprivate func differences(from old: ClusterDocument) -> [String] {
         var lines: [String] = []
         for setting in SharedSetting.allCases {

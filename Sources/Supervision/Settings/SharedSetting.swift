@@ -1,8 +1,10 @@
 import Consensus
 
-/// A setting of the agents that the whole cluster shares. Its value is kept in the document.
+/// A Matriarch setting that has one value for the whole cluster. The value is stored in the cluster document,
+/// which is the state that Raft replicates to all members.
 ///
-/// Every switch over these cases is exhaustive, so the compiler lists what a new one needs.
+/// Every `switch` over this enum is exhaustive, so when you add a case, the compiler reports each place that
+/// must handle it.
 public enum SharedSetting: String, CaseIterable, Sendable {
     case leaseDuration = "lease_duration"
     case leaseExpiry = "lease_expiry"
@@ -16,7 +18,7 @@ public enum SharedSetting: String, CaseIterable, Sendable {
     case proxySessions = "proxy_sessions"
     case proxyTLS = "proxy_tls"
 
-    /// The name in the configuration file and in `matriarch config`.
+    /// The setting's name in the configuration file and in the command `matriarch config`.
     public var key: String { rawValue }
 
     public func isChanged(by change: SettingsChange) -> Bool {
@@ -61,7 +63,8 @@ public enum SharedSetting: String, CaseIterable, Sendable {
         }
     }
 
-    /// The value that the document has or is moving to, as an event shows it.
+    /// Returns this setting's value in `document`, formatted for the text of an event. If the value is being
+    /// changed, the result is the requested value.
     func text(in document: ClusterDocument) -> String {
         switch self {
         case .leaseDuration: "\(document.wantedLeaseMilliseconds ?? document.leaseMilliseconds) ms"
