@@ -21,7 +21,6 @@ extension HealthReport {
     public static let scarceSegments: UInt64 = 16
     /// Postgres is not started when the WAL disk has room for fewer than this number of WAL segments, because
     /// it would soon fail again.
-
     public static let leastSegments: UInt64 = 2
 
     public var isSpaceScarce: Bool { has(fewerThan: Self.scarceSegments) }
