@@ -1,55 +1,60 @@
 public import Consensus
 
-/// What an operator or a signal asks of the cluster.
+/// A request to the cluster, which comes from an operator or from a signal to the agent.
 public enum Command: Hashable, Codable, Sendable {
-    /// Hand the primary role to `target`, or to the best candidate; to another region when one is named.
+    /// Hand the primary role over to `target`, or to the best candidate if `target` is nil. If `region` is
+    /// set, the primary moves to that region.
     case switchover(target: MemberID?, region: String? = nil, dryRun: Bool, reason: String)
     /// Cancel a switchover that has not stopped the primary yet.
     case callOff
-    /// Promote `target`, or the best survivor, though acknowledged writes may be lost. Without a `Consent`
-    /// this is a dry run.
+    /// Promote `target`, or the best surviving member if `target` is nil, even though acknowledged writes may
+    /// be lost. Without the operator's `Consent` the command is a dry run.
     case forceFailover(target: MemberID?, Consent?)
-    /// Go on without a majority that is gone for good, in `region` if one is named. `missing` repeats the
-    /// members that the dry run reported as missing, and must still be accurate.
+    /// Continue with the reachable members after a majority of the voters is permanently lost, in `region` if
+    /// that is set. `missing` repeats the members that the dry run reported as missing, and the list must
+    /// still be accurate.
     case forceQuorum(region: String?, missing: [MemberID]?, Consent?)
-    /// Take a member out of the cluster for good.
+    /// Remove a member from the cluster permanently.
     case removeMember(MemberID)
-    /// Give a member a vote, or take its vote away.
+    /// Make a member a voter. `demoteVoter` does the opposite.
     case promoteVoter(MemberID)
     case demoteVoter(MemberID)
-    /// Have a member clone its data again.
+    /// Make a member replace its data directory with a new clone.
     case reinitialize(MemberID)
-    /// Stop and start a member's Postgres; answered when it is back.
+    /// Restart a member's Postgres. The command is answered when Postgres is running again.
     case restartPostgres(MemberID)
-    /// No automatic failover until `resume`, or for a given time (protocol: Pause).
+    /// Disable automatic failover, either until the command `resume` or for a given time (protocol: Pause).
     case pause(milliseconds: Int64?, until: Int64?)
     case resume
-    /// Change the settings that the cluster shares.
+    /// Change the settings that all members of the cluster share.
     case configure(SettingsChange)
-    /// Change the access rules, a password or the secret.
+    /// Change the cluster's access rules, a role's password or the cluster's secret.
     case secure(SecurityChange)
-    /// Set backups up, or record what became of them.
+    /// Change the backup configuration, or record the result of a backup operation.
     case backup(BackupChange)
-    /// Keep a switchover or a restart for later, or end it.
+    /// Schedule a switchover or a restart for a later time, or remove it from the schedule.
     case schedule(change: ScheduleChange)
-    /// End the cluster, and leave a plain primary with plain standbys.
+    /// End Matriarch's management of the cluster. The primary and the standbys remain as ordinary Postgres
+    /// servers.
     case release(dryRun: Bool)
-    /// Begin a major upgrade of Postgres, finish it or roll it back.
+    /// Begin, finish or roll back a major upgrade of Postgres.
     case upgrade(request: UpgradeRequest)
-    /// Make a standby cluster an ordinary one.
+    /// Promote a standby cluster, so that it stops replicating from its source and gets a primary of its own.
     case promoteCluster(dryRun: Bool, force: Bool)
-    /// Stop writes for good, and follow this source once it is promoted.
+    /// Turn this cluster into a standby cluster: stop accepting writes, and replicate from `source` once that
+    /// site has been promoted.
     case demoteCluster(source: SourceLogin, dryRun: Bool)
-    /// SIGUSR1: switch over away from this node if it is the primary, to this node if it is a standby.
+    /// The agent has received SIGUSR1. If this node is the primary, switch over to another member. If this
+    /// node is a standby, switch over to this node.
     case signalSwitchover
-    /// SIGTERM: switch over if primary, stop Postgres, exit.
+    /// The agent has received SIGTERM. Switch over if this node is the primary, then stop Postgres and exit.
     case stop
 }
 
 extension Command {
-    /// Which node decides on a command.
+    /// The node that handles a command. Any other node forwards the command to that node.
     enum Route: Equatable {
-        /// The node that was asked.
+        /// The node that received the command handles it.
         case here
         case leader
         case member(MemberID)
@@ -70,29 +75,30 @@ extension Command {
 public struct CommandAnswer: Hashable, Codable, Sendable {
     public enum Verdict: String, Hashable, Codable, Sendable {
         case accepted = "accepted"
-        /// Unsafe or impossible; nothing was changed.
+        /// The command is unsafe or impossible, and nothing was changed.
         case refused = "refused"
-        /// No leader or no quorum now; may be tried again.
+        /// The cluster has no Raft leader or no quorum at the moment. The caller may retry the command.
         case tryAgain = "tryAgain"
     }
 
     public var verdict: Verdict
     public var reason: String?
     public var reasonCode: ReasonCode?
-    /// The steps that a dry run would take, or what was accepted.
+    /// The lines to print: the steps that a dry run would take, or a description of what was accepted.
     public var content: [AnswerLine]
     public var target: MemberID?
-    /// The members that a forced quorum would go on without.
+    /// The members that the cluster would leave out if the operator forced a new quorum.
     public var without: [MemberID]?
-    /// The version of the document that holds the request. A status of an older version does not reflect it.
+    /// The version of the cluster document (the replicated cluster state) that contains the requested change.
+    /// A status that is based on an older version does not reflect the command yet.
     public var document: Version?
-    /// Of a switchover's dry run: how long writes are expected to stop.
+    /// The expected write downtime, in seconds. It is set only in the answer to a dry run of a switchover.
     public var downtimeSeconds: Double?
     /// For a change of settings, the parameters whose new values need a restart of Postgres. It is nil for
     /// other commands, and in the answers of earlier releases.
     public var needsRestart: [String]?
 
-    /// The content as it is printed.
+    /// The lines of `content` as they are printed, with a prefix before each warning.
     public var lines: [String] { content.map(\.printed) }
     public var warnings: [String] { content.filter(\.isWarning).map(\.printed) }
 

@@ -1,4 +1,5 @@
-/// The kinds of events that this release records. Programs rely on the raw values: none is ever changed.
+/// The kinds of event that this release records in the history that `matriarch events` prints. External
+/// programs rely on the raw values, so a raw value must never change.
 public enum EventKind: String, CaseIterable, Sendable {
     case abdicated = "abdicated"
     case archiveFails = "archive-fails"

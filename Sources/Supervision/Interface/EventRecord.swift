@@ -1,7 +1,8 @@
 public import Consensus
 
-/// One line of the history that `matriarch events` shows.
+/// One entry of the event history that `matriarch events` prints.
 public struct EventRecord: Hashable, Codable, Sendable {
+    /// The severity of an event.
     public enum Level: String, Hashable, Codable, Sendable {
         case info = "info"
         case notice = "notice"
@@ -12,42 +13,49 @@ public struct EventRecord: Hashable, Codable, Sendable {
     public var at: Instant
     public var term: Term
     public var member: MemberID
-    /// The raw value of an `EventKind`. It stays text, because another release may know other kinds.
+    /// The raw value of an `EventKind`. It is a string because another release may record kinds that this
+    /// release does not know.
     public var kind: String
     public var level: Level
     public var text: String
-    /// The rule that decided, when one did.
+    /// The name of the rule in the agent's decision table that caused the event. It is nil if no rule did.
     public var rule: String?
-    /// The phases of a failover with their durations.
+    /// The phases of a failover, each with its duration. It is empty for events that have no phases.
     public var phases: [Phase]
-    /// On the event that a primary has opened: why the member took up the role.
+    /// The reason why the member became the primary. It is set only on the event that a primary has begun to
+    /// accept writes.
     public var cause: Cause?
-    /// On the same event: the previous primary.
+    /// The previous primary. It is set only on the event that a primary has begun to accept writes.
     public var former: MemberID?
-    /// On the same event.
+    /// The write downtime that has just ended. It is set only on the event that a primary has begun to accept
+    /// writes.
     public var outage: Outage?
-    /// The alarm that begins with this event, or at a lower level ends with it.
+    /// The alarm to which the event belongs, if any. An event of level `alarm` raises that alarm, and an
+    /// event of a lower level clears it.
     public var alarm: Problem.Key?
 
+    /// The reason why a member began to accept writes as the primary.
     public enum Cause: String, Hashable, Codable, CaseIterable, Sendable {
         case founded = "founded"
         case switchover = "switchover"
-        /// The previous leader fell silent.
+        /// The previous Raft leader stopped responding.
         case leaderLost = "leader-lost"
-        /// The previous primary gave up the role: its Postgres died, hung, or could not be written to.
+        /// The previous primary stepped down, because its Postgres died, hung or could not complete writes.
         case givenUp = "given-up"
-        /// Postgres died and was restarted on the same member.
+        /// The primary's Postgres died and was restarted on the same member.
         case postgresEnded = "postgres-ended"
-        /// The same primary resumes after its agent, or the majority, was away for a while.
+        /// The same primary accepts writes again after its agent, or a majority of the voters, was
+        /// unavailable for a while.
         case returned = "returned"
     }
 
+    /// One phase of a failover or switchover, with its duration.
     public struct Phase: Hashable, Codable, Sendable {
         public var name: String
         public var milliseconds: Double
 
-        /// The name for people. A phase is recorded under the name of what ends it, and shown as what took
-        /// the time.
+        /// The name of the phase for display. `name` is the milestone that ends the phase, such as "elected".
+        /// The label is the activity that took the time, such as "election".
         public var label: String { Self.labels[name] ?? name }
 
         private static let labels = [

@@ -1,13 +1,13 @@
-/// The result of one check of a node, for `matriarch doctor`.
+/// The result of one diagnostic check of a node, as `matriarch doctor` prints it.
 public struct Finding: Hashable, Codable, Sendable {
     public enum Severity: String, Hashable, Codable, Sendable, Comparable, CaseIterable {
-        /// Checked, and as it should be.
+        /// The check found nothing wrong.
         case ok = "ok"
-        /// Worth knowing; nothing has to be done.
+        /// The finding is worth knowing, but needs no action.
         case note = "note"
-        /// Will cause harm later: in a failover, or when something fills up.
+        /// The problem will cause harm later, for example in a failover or when a disk fills up.
         case warning = "warning"
-        /// Causes harm now.
+        /// The problem causes harm now.
         case alarm = "alarm"
 
         public static func < (left: Severity, right: Severity) -> Bool {
@@ -15,15 +15,16 @@ public struct Finding: Hashable, Codable, Sendable {
         }
     }
 
-    /// The node that the finding is about.
+    /// The name of the node that was checked.
     public var node: String
-    /// What was checked, in a word or two: `clock`, `ports`.
+    /// The subject of the check in a word or two, such as `clock` or `ports`.
     public var subject: String
     public var severity: Severity
     public var text: String
-    /// The command, or the edit, that fixes the problem.
+    /// The command or configuration change that fixes the problem. It is nil if there is none to suggest.
     public var remedy: String?
-    /// A warning of something that the operator may want so. It does not make `doctor` fail.
+    /// Whether this is a warning about something that the operator may have chosen deliberately. Such a
+    /// warning does not make `matriarch doctor` fail.
     public var isAdvice: Bool?
 
     public var needsHands: Bool { severity >= .warning && isAdvice != true }

@@ -1,24 +1,33 @@
 public import Consensus
 
-/// What the guard reports about Postgres (protocol: The guard).
+/// What the guard reports about Postgres (protocol: The guard). The guard is the parent process of Postgres.
+/// The agent *arms* the guard to let Postgres run as primary in one Raft term (the *epoch*), until a deadline
+/// that the agent must keep renewing.
 public struct GuardReport: Hashable, Codable, Sendable {
-    /// The epoch that the guard is armed for; nil when disarmed. The death of Postgres does not disarm it.
+    /// The Raft term in which the guard currently allows Postgres to run as primary. It is nil if the guard
+    /// allows no primary. The value stays set when Postgres exits.
     public var epoch: Term?
     public var deadline: Instant
     public var highestDisarmed: Term
-    /// False is proof of death: no process of this Postgres is left.
+    /// Whether any process of this Postgres still exists. The value false is proof that Postgres is dead.
     public var isPostgresAlive: Bool
-    /// How Postgres ended when the agent had not asked for that. For display only.
+    /// A description of how Postgres last exited without a request from the agent. It is used only for
+    /// display.
     public var lastExit: String?
-    /// The postmaster last ended by itself and with an error: it lost a process, or could not start.
+    /// Whether the postmaster's last exit was an error exit of its own, because it lost a child process or
+    /// could not start.
     public var hasCrashed = false
-    /// The postmaster last ended by a signal that the guard did not send. Its children may be left.
+    /// Whether the postmaster was last terminated by a signal that the guard did not send. Its child
+    /// processes may still be running.
     public var wasKilled = false
-    /// Postgres is alive, but every process of it has SIGKILL pending and never runs its own code again.
+    /// Whether Postgres processes still exist, but all of them have SIGKILL pending and so will never run
+    /// their own code again.
     public var isDoomed = false
-    /// When a Postgres that is suspended at the deadline is killed; nil if it is killed at the deadline.
+    /// The time at which the guard kills Postgres after it has suspended Postgres at `deadline`. It is nil if
+    /// the guard kills Postgres at `deadline` instead of suspending it.
     public var suspensionEnd: Instant?
-    /// The guard has stopped all processes. The epoch counts as armed, and can't be renewed.
+    /// Whether the guard has suspended all Postgres processes with SIGSTOP. `epoch` then stays set, but its
+    /// deadline cannot be renewed.
     public var isSuspended = false
 
     public init(

@@ -1,28 +1,33 @@
 public import Consensus
 
-/// What the probes of the local Postgres found, as of one moment (protocol: Health).
+/// The results of the health probes of the local Postgres and its disks at one moment (protocol: Health).
 ///
-/// The watcher of the probes makes the report, because a probe that hangs can't report that itself.
+/// A separate watcher creates the report, and not the probes, because a probe that hangs cannot report its
+/// own hang.
 public struct HealthReport: Hashable, Codable, Sendable {
     public var takenAt: Instant
-    /// For how long new connections over the unix socket have been neither accepted nor refused.
+    /// For how long Postgres has neither accepted nor refused a new connection on its Unix socket.
     public var connectionSilence: Duration
-    /// For how long no write to the WAL disk was seen to complete.
+    /// For how long no test write to the WAL disk has been seen to complete.
     public var storageSilence: Duration
-    /// The median time of the last writes to the WAL disk; nil until there were enough.
+    /// The median duration of the latest test writes to the WAL disk, in milliseconds. It is nil until enough
+    /// writes have been measured.
     public var syncMilliseconds: Int64?
-    /// The disk's error, when writes fail rather than hang.
+    /// The error with which writes to the WAL disk fail. It is nil if the writes succeed or hang.
     public var storageError: String?
-    /// Postgres answers but is misconfigured: what is wrong and what to do, as text.
+    /// A message that says what is misconfigured in a Postgres that otherwise answers, and how to fix it. It
+    /// is nil if no such problem was found.
     public var advice: String?
-    /// Postgres' error when new sessions fail because a file of the data directory is missing or corrupt.
+    /// The error from Postgres if new sessions fail because a file in the data directory is missing or
+    /// corrupt; otherwise nil.
     public var damage: String?
-    /// The free space on the WAL disk; nil when unknown.
+    /// The free space on the WAL disk, in bytes. It is nil if unknown.
     public var walFreeBytes: UInt64?
     public var walSegmentBytes: UInt64
-    /// The fullest of the disks with the data, the WAL and the tablespaces; nil when unknown.
+    /// The usage of the fullest disk among those that hold the data directory, the WAL and the tablespaces.
+    /// It is nil if unknown.
     public var disk: DiskUse?
-    /// How many clients are connected; nil when unknown.
+    /// The number of clients that are connected to Postgres. It is nil if unknown.
     public var sessions: Int?
 
     public init(
@@ -39,26 +44,30 @@ public struct HealthReport: Hashable, Codable, Sendable {
         self.walSegmentBytes = walSegmentBytes
     }
 
-    /// The default of `hang_timeout`.
+    /// The default value of the setting `hang_timeout`.
     public static let timeout = Duration.seconds(10)
-    /// How long a report stays valid. It expires because the watcher may have stalled too.
+    /// How long a report stays valid. A report must expire, because the watcher that creates the reports may
+    /// have stalled too.
     public static let validity = Duration.seconds(3)
-    /// Whether the report holds nothing urgent, so that the watcher need not deliver it at once.
+    /// Whether the report contains nothing urgent, so that the watcher need not deliver it to the agent at
+    /// once.
     public var isCalm: Bool {
         connectionSilence < HealthReport.calmSilence && storageSilence < HealthReport.calmSilence
             && storageError == nil && advice == nil && damage == nil && !isSpaceScarce && !isSpaceGone
     }
 
-    /// Longer than the time between two probes of one kind, and the least `hang_timeout`.
+    /// How long a probe may go unanswered before the report counts as urgent. The value is longer than the
+    /// interval between two probes of one kind, and is also the smallest allowed `hang_timeout`.
     private static let calmSilence = Duration.seconds(5)
 }
 
-/// For how long a probe was seen not to pass.
+/// Measures for how long a health probe has been observed not to succeed.
 ///
-/// It adds up the gaps between observations and caps each gap. An agent or a machine that stalled for a
-/// minute has not seen Postgres be silent for a minute.
+/// The measurement adds up the intervals between observations, and caps each interval. Otherwise an agent or
+/// a machine that stalled for a minute would wrongly conclude that Postgres had not answered for a minute.
 public struct Silence: Hashable, Sendable {
-    /// The most that one gap between two observations counts for. Observations come each second.
+    /// The most that one interval between two observations adds to `length`. Observations normally come every
+    /// second.
     public static let longestGap = Duration.seconds(2)
 
     public private(set) var length = Duration.zero
@@ -67,11 +76,11 @@ public struct Silence: Hashable, Sendable {
 
     public init() {}
 
-    /// Takes one observation.
+    /// Records one observation of the probe and updates `length`.
     ///
     /// - Parameters:
-    ///   - newest: when the newest probe that passed had begun.
-    ///   - isExpected: whether a probe should pass at all now.
+    ///   - newest: The start time of the newest probe that succeeded, or nil if none has succeeded.
+    ///   - isExpected: Whether the probe should succeed at this time. If not, `length` is reset to zero.
     public mutating func look(passed newest: Instant?, isExpected: Bool, at now: Instant) {
         let gap = lookedAt.map { min(now - $0, Silence.longestGap) } ?? .zero
         lookedAt = now

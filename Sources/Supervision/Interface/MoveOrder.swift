@@ -1,20 +1,28 @@
 public import Consensus
 
-/// What the primary has the proxies of some members do with their kept sessions. The caller answers each
-/// order with `NodeEvent.proxiesAnswered`, soon after its timeout at the latest.
+/// A command from the primary's agent to the proxies of some members. Before a planned stop of the primary,
+/// such commands prepare the client sessions that the proxies keep open and move to the next primary.
+///
+/// The code that delivers the command must answer with `NodeEvent.proxiesAnswered`, at the latest shortly
+/// after `timeout`.
 public struct MoveOrder: Hashable, Codable, Sendable {
+    /// What the proxies must do with their client sessions.
     public enum Step: Hashable, Codable, Sendable {
-        /// Read the sessions while their clients go on, and with `parks` give up the idle ones' servers.
+        /// Save the state of the sessions while their clients continue to work. If `parks` is true, also
+        /// close the server connections of idle sessions.
         case survey(parks: Bool)
-        /// Hold each session before its next transaction.
+        /// Pause each session before it starts its next transaction.
         case hold
-        /// Let the held sessions go on until the next `hold`: an open transaction may wait for one of them.
+        /// Let the paused sessions continue until the next `hold`, because an open transaction may be waiting
+        /// for one of them.
         case excuse
-        /// No client commits any more. So many groups of listeners are restored before any client goes on.
+        /// Deliver the last notifications to the sessions that use LISTEN, after all commits have ended.
+        /// `groups` is the number of proxy workers that have such sessions. All of these workers restore
+        /// their listening sessions before any other client continues.
         case seal(groups: Int, isRestart: Bool)
     }
 
-    /// The time that an answer gets beyond the timeout.
+    /// The extra time beyond `timeout` for which the agent waits for a proxy's answer.
     public static let margin = Duration.milliseconds(500)
 
     public var number: UInt64
@@ -22,18 +30,19 @@ public struct MoveOrder: Hashable, Codable, Sendable {
     public var step: Step
     public var members: [MemberID]
     public var timeout: Duration
-    /// With the first order of a move: each proxy's share of the free connection slots.
+    /// Each proxy's share of the primary's free connection slots. It is set only in the first command of a
+    /// session move.
     public var slots: [FreeSlots]?
 }
 
-/// What one member's proxy has found.
+/// The answer of one member's proxy to a `MoveOrder`, with counts of its client sessions.
 public struct MoveAnswer: Hashable, Sendable {
     public var member: MemberID
-    /// Sessions in a transaction.
+    /// The number of sessions that are in a transaction.
     var busy: Int
-    /// Groups of held listeners.
+    /// The number of the proxy's workers that have paused sessions which use LISTEN.
     var groups: Int
-    /// Idle sessions that a survey has not got to.
+    /// The number of idle sessions whose state the step `survey` has not saved yet.
     var unread: Int
 
     public init(_ member: MemberID, busy: Int, groups: Int, unread: Int) {
@@ -41,7 +50,8 @@ public struct MoveAnswer: Hashable, Sendable {
     }
 }
 
-/// How many more connections a role, a database or else the server may have. Names are bytes, as at a login.
+/// How many more connections Postgres allows for a role, for a database, or for the whole server if both are
+/// nil. The names are raw bytes, as in a client's startup packet.
 public struct FreeSlots: Hashable, Codable, Sendable {
     public var role: [UInt8]?
     public var database: [UInt8]?
@@ -52,12 +62,13 @@ public struct FreeSlots: Hashable, Codable, Sendable {
     }
 }
 
-/// What is done about the primary's clients before a planned stop.
+/// A step that the agent performs on the primary's client sessions before a planned stop of Postgres.
 public enum ClientStep: Hashable, Codable, Sendable {
-    /// Find the free connection slots.
+    /// Count the free connection slots of the primary.
     case count
-    /// End the sessions that are idle, while the others go on.
+    /// Terminate the idle sessions, while the other sessions continue.
     case endIdle
-    /// End the sessions between transactions, except for held listeners, and flush the WAL.
+    /// Terminate each session when it is between transactions, within the given time, and then flush the WAL.
+    /// Sessions that use LISTEN and that a proxy has paused are spared.
     case drain(Duration)
 }

@@ -1,65 +1,80 @@
 public import Consensus
 
-/// An input to the node. Events are delivered in the order in which they happened.
+/// An input to `Node`, the state machine that makes the agent's decisions. Events are delivered in the order
+/// in which they happened.
 public enum NodeEvent: Sendable {
     case tick
-    /// `channel` is set when the message came in on a link that the *sender* opened, and answers go back on
-    /// that link. It is nil when the message came on a link that this node opened to the address on record.
-    /// Only those messages may be votes.
+    /// A message has arrived from another agent. `channel` is set if the message came on a connection that
+    /// the *sender* opened, and answers go back on that connection. `channel` is nil if the message came on a
+    /// connection that this node opened to the member's recorded address. Only a message on such an outgoing
+    /// connection may count as a vote.
     case received(Envelope, from: Sender, channel: Channel?, origin: LinkOrigin = LinkOrigin())
-    /// A link was refused because another agent has this node's name and instance. `dialled` is nil when
-    /// that agent opened the link.
+    /// A connection was refused because the agent at the other end has the same member name and state
+    /// directory ID as this node. `dialled` is the address that this node connected to, or nil if the other
+    /// agent opened the connection.
     indirect case metNamesake(BootNonce, LinkOrigin, dialled: PeerAddress?)
     case persisted(NodeToken)
-    /// A write of the state file failed, with the reason; nil once the write has succeeded after all.
+    /// A write of the state file has failed for the given reason. The event is sent again with nil once the
+    /// write has succeeded.
     case stateUnwritten(String?)
-    /// Sent at each change, and as the answer to each guard effect.
+    /// The guard, which is the parent process of Postgres, has reported its state. It reports after each
+    /// change, and in answer to each request from the node.
     case guardReported(GuardReport)
-    /// The guard is gone or does not answer.
+    /// The guard process has exited or does not answer.
     case guardLost
     case postgresReported(PostgresReport)
-    /// When the newest write probe that passed had begun; nil when it failed.
+    /// A test write on the primary has finished. The instant is the start time of the newest test write that
+    /// succeeded, or nil if the test write failed.
     case writeProbed(Instant?, error: String? = nil)
-    /// Sent now and then, and each second while something is wrong.
+    /// The health probes have reported. A report arrives periodically, and every second while something is
+    /// wrong.
     case healthReported(HealthReport)
     indirect case readinessReported(ReadinessReport)
     case postgresFinished(JobID, PostgresOutcome)
-    /// The progress of a running order, for display (`12 MB of 40 MB copied`).
+    /// A running operation on Postgres reports its progress, in a text for display such as `12 MB of 40 MB
+    /// copied`.
     case postgresProgress(JobID, String, isWaiting: Bool = false)
-    /// Something that a running order did and that belongs in the event history.
+    /// A running operation on Postgres reports something that it did and that belongs in the event history.
     case postgresNoted(JobID, String)
-    /// What the proxies have said to the `MoveOrder` of that number. Those that were silent are missing.
+    /// The proxies have answered the `MoveOrder` with the given number. Proxies that did not answer in time
+    /// are missing from the list.
     case proxiesAnswered(UInt64, [MoveAnswer])
     case requested(RequestID, Command)
 }
 
-/// What the caller must do, in the order of the list. Effects are plain values: equal runs give equal lists.
+/// An action that `Node` asks its caller to perform. The caller must perform a list of effects in order.
+/// Effects are plain values, so the same inputs always give equal lists.
 public enum NodeEffect: Hashable, Sendable {
-    /// Write durably off the control thread; answer with `.persisted`. Later writes cover earlier ones.
+    /// Write the state durably, outside the thread that runs the node, and then deliver `NodeEvent.persisted`
+    /// with the token. A later write also satisfies all earlier writes.
     indirect case persist(DurableState, NodeToken)
-    /// Write the promise to tmpfs before any later message in the list is sent.
+    /// Write this voter's promise not to vote for another member to tmpfs. The write must complete before any
+    /// later message in the list of effects is sent.
     case storePromise(Promise)
     case send(Envelope, to: Destination)
-    /// Allow a primary under this epoch until the deadline (arms, or renews when armed for it already).
-    /// Then Postgres is suspended or killed. A later epoch wakes a suspended one.
+    /// Tell the guard process to let Postgres run as primary in the Raft term `epoch` until `deadline`. If
+    /// the guard already allows this epoch, the deadline is extended. At the deadline the guard kills
+    /// Postgres, or suspends it if `suspends` is true. Arming a later epoch resumes a suspended Postgres.
     case armGuard(epoch: Term, deadline: Instant, suspends: Bool = false)
-    /// Forbid a primary; only when Postgres is dead or in recovery.
+    /// Tell the guard process to end the permission to run a primary in `epoch`. This is allowed only when
+    /// Postgres is dead or in recovery.
     case disarmGuard(epoch: Term)
-    /// Kill Postgres and every backend now.
+    /// Kill the postmaster and all its child processes immediately.
     case killPostgres(reason: String)
     case postgres(JobID, PostgresOrder)
-    /// Cancel a running order as soon as possible (a clone whose source is gone).
+    /// Cancel a running operation on Postgres as soon as possible, for example a clone whose source server is
+    /// gone.
     case cancelOrder(JobID)
     case route(Route)
     indirect case orderProxies(MoveOrder)
-    /// The peers to keep links to.
+    /// Keep connections open to these peers.
     case connect([PeerAddress])
     indirect case answer(RequestID, CommandAnswer)
     indirect case record(EventRecord)
-    /// Postgres is stopped and the node is done.
+    /// Exit the agent. Postgres is already stopped, and the node has nothing left to do.
     case exit
-    /// Set the state aside and start again as a new instance. Only the state of the data directory and the
-    /// cluster that the node belonged to are remembered.
+    /// Set the agent's state file aside and start again with a new identity. The node remembers only the
+    /// state of its data directory and the cluster to which it belonged.
     indirect case startOver(keeping: DataState, from: Belonging)
 }
 
@@ -69,19 +84,22 @@ public typealias JobID = UInt64
 
 public typealias RequestID = UInt64
 
-/// A link that a peer opened to this node, for answers.
+/// The ID of a connection that a peer opened to this node. The node uses the ID to send answers on the same
+/// connection.
 public typealias Channel = UInt64
 
+/// The connection on which a message to another agent is sent.
 public enum Destination: Hashable, Sendable {
-    /// On the link that this node opened to the member's address on record.
+    /// Send on the connection that this node opened to the member's recorded address.
     case member(MemberID)
     case channel(Channel)
-    /// On every link that this node has opened (before there is a cluster).
+    /// Send on every connection that this node has opened. This is used before a cluster exists.
     case everyone
 }
 
 public struct PeerAddress: Hashable, Comparable, Codable, Sendable {
-    /// Nil for addresses from `peers` whose owner is not known yet.
+    /// The member at this address. It is nil for an address from the `peers` setting whose member is not
+    /// known yet.
     public var member: MemberID?
     public var host: String
     public var port: Int
@@ -97,20 +115,24 @@ public struct PeerAddress: Hashable, Comparable, Codable, Sendable {
     }
 }
 
-/// Where the proxy sends the clients of port 5432.
+/// The instruction to the local proxy about where to send the clients that connect to port 5432.
 public enum Route: Hashable, Sendable {
-    /// To the primary of this epoch while `validUntil` is ahead.
+    /// Send clients to the primary of the Raft term `epoch`, until the time `validUntil`.
     case primary(epoch: Term, host: String, port: Int, validUntil: Instant)
-    /// Hold new clients. Sessions on the primary of this epoch stay until `until`. In a switchover another
-    /// primary follows soon; otherwise this primary is expected to resume.
+    /// Make new clients wait, but keep the existing sessions on the primary of the Raft term `epoch` until
+    /// the time `until`. In a switchover, another primary will follow soon. Otherwise the same primary is
+    /// expected to resume.
     case stay(epoch: Term, host: String, port: Int, until: Instant, isSwitchover: Bool)
-    /// Hold new clients, and close the sessions on an older primary.
+    /// Make new clients wait, and close the sessions that are connected to a former primary.
     case hold(reason: String, HoldKind = .ordinary)
 
-    /// `proxy_hold_time` does not end the hold of an upgrade, and waiting does not end a standby cluster's.
+    /// The reason for making clients wait, which determines how long they wait. During a major upgrade,
+    /// `proxy_hold_time` does not limit the wait. In a standby cluster, waiting is useless, because no
+    /// primary will appear.
     public enum HoldKind: Sendable { case ordinary, upgrade, standbyCluster }
 
-    /// The epoch of the primary that sessions may be connected to; nil when there is none.
+    /// The Raft term of the primary to which sessions may stay connected. It is nil if there is no such
+    /// primary.
     public var epoch: Term? {
         switch self {
         case .primary(let epoch, _, _, _), .stay(let epoch, _, _, _, _): epoch

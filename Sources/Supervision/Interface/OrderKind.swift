@@ -1,4 +1,5 @@
-/// The kinds of `PostgresOrder`, without their plans. The raw value is the name of the order.
+/// The kinds of operation (`PostgresOrder`) that the agent performs on the local Postgres, without their
+/// parameters. The raw value is the name of the operation.
 public enum OrderKind: String, CaseIterable, Sendable {
     case initialize
     case startStandby = "start-standby"
@@ -29,17 +30,20 @@ public enum OrderKind: String, CaseIterable, Sendable {
     case tendUpgrade = "tend-upgrade"
     case tidyUpgrade = "tidy-upgrade"
 
-    /// Each lane runs one order at a time, beside those of the other lanes.
+    /// A queue in which operations run. Each lane runs one operation at a time, concurrently with the other
+    /// lanes.
     public enum Lane: Sendable {
         case foreground
         case background
-        /// A checkpoint may take minutes, and no other order waits for it.
+        /// Checkpoints have their own lane, because they may take minutes and must not delay operations in
+        /// the other lanes.
         case checkpoint
-        /// Nor does any wait for the WAL archive, which may hang.
+        /// WAL archiving has its own lane, because the archive may hang and must not delay other operations.
         case archive
-        /// The work of a major upgrade beside a running Postgres, which may take hours.
+        /// The lane for the steps of a major upgrade that run while Postgres is up. These steps may take
+        /// hours.
         case upgrade
-        /// The questions to the partner site, whose hosts may be silent for ever.
+        /// The lane for queries to the other site of a standby-cluster pair, whose hosts may never answer.
         case partner
     }
 
@@ -56,7 +60,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
         }
     }
 
-    /// The order in a message: it fits "pg1 is …" and "… failed".
+    /// A phrase that describes the operation in a message. It fits both "pg1 is …" and "… failed".
     var activity: String {
         switch self {
         case .initialize: "preparing the data directory"
@@ -120,7 +124,8 @@ extension PostgresOrder {
 
     public var name: String { kind.rawValue }
 
-    /// The member from which, or after whose history, the order changes the data directory.
+    /// The server that a clone, rewind or WAL fetch copies from, or whose timeline history the operation
+    /// follows. It is nil for all other operations.
     public var source: Upstream? {
         switch self {
         case .clone(let plan): plan.source

@@ -1,114 +1,145 @@
 public import Consensus
 
-/// What is known of the local Postgres, taken at one moment by the poller or at the end of an order.
+/// A snapshot of the state of the local Postgres. The agent takes a snapshot at each poll, and at the end of
+/// each operation on Postgres.
 ///
-/// Everything that decides, answers a check or prints a metric reads this one report.
+/// All decisions, health checks and metrics read this same report.
 public struct PostgresReport: Hashable, Codable, Sendable {
     public enum State: String, Hashable, Codable, Sendable {
-        /// No data directory, or an empty one.
+        /// The data directory is missing or empty.
         case absent
         case stopped
-        /// The postmaster runs but takes no sessions yet.
+        /// The postmaster is running, but does not accept connections yet.
         case starting
         case standby
         case primary
-        /// The postmaster runs and does not answer within the poller's timeout.
+        /// The postmaster is running, but does not answer within the timeout of the poll.
         case unresponsive
     }
 
+    /// The state of the gate, a file that a standby's walreceiver needs in order to connect. The agent closes
+    /// the gate to stop the standby from receiving WAL.
     public enum Gate: String, Hashable, Codable, Sendable {
-        /// The walreceiver may connect upstream.
+        /// The walreceiver may connect to its upstream server.
         case open
-        /// No walreceiver runs or can connect, so nothing new is received or acknowledged.
+        /// No walreceiver is running or can connect, so the standby receives and acknowledges no new WAL.
         case closed
     }
 
     public var state: State
     public var takenAt: Instant
     public var systemIdentifier: UInt64?
-    /// Nil while neither Postgres nor its control file has been read.
+    /// The properties of the data that must be equal on all members, such as the WAL segment size. It is nil
+    /// until the agent has queried Postgres or read its control file.
     public var properties: DataProperties?
-    /// The check `collations` last failed on this machine, or the libraries have changed since it passed.
-    /// This is known before Postgres starts, so a failover can use it while the readiness probe rests.
+    /// Whether the readiness check `collations` failed when it last ran on this machine, or the collation
+    /// libraries have changed since it passed. The value is known before Postgres starts, so a failover can
+    /// use it while the readiness probe is paused.
     public var areCollationsUnchecked = false
-    /// Set when the data directory can't be used: another major version, another owner, torn files.
+    /// The reason why the data directory cannot be used, such as a different major version, a different owner
+    /// or partly written files. It is nil if the directory is usable.
     public var unusable: String?
-    /// A rewind of the data directory was interrupted: it must not be started, only replaced.
+    /// Whether a rewind of the data directory was interrupted. Postgres must not start on such a directory,
+    /// which can only be replaced.
     public var isTorn = false
-    /// The marker that an unfinished bootstrap attempt left in the data directory.
+    /// The Raft term of an unfinished bootstrap attempt, read from the marker that the attempt left in the
+    /// data directory. It is nil if there is no marker.
     public var foundingMarker: Term?
-    /// Adopted data that the agent has not started yet: its timeline history, oldest first.
+    /// The timeline history of an existing data directory that the cluster adopts, oldest first. It is empty
+    /// once the agent has started Postgres on that directory.
     public var adoptedHistory: [TimelineFork] = []
     public var gate: Gate
-    /// Where the local WAL ends. Set only while the WAL can't grow: no walreceiver runs and local WAL is
-    /// exhausted. After a clean stop it is the end of the shutdown checkpoint. Nil when not known for sure
-    /// (protocol: Freeze).
+    /// The final end of the local WAL. It is set only while the WAL cannot grow, because no walreceiver is
+    /// running and all local WAL has been replayed. After a clean shutdown it is the end of the shutdown
+    /// checkpoint. It is nil whenever the end is not certain (protocol: Freeze).
     public var settled: Position?
-    /// While a standby's replay behind a closed gate has not shown `settled` yet: no complete record in
-    /// pg_wal ends later. Nil when the files do not tell, and in crash recovery, after which the WAL grows.
+    /// An upper bound for the end of the WAL: no complete record in pg_wal ends later. It is set on a standby
+    /// that receives no WAL, until replay has reached the end and `settled` is known. It is nil if the files
+    /// give no answer, and during crash recovery, after which the WAL grows.
     public var endInFiles: Position?
-    /// Primary: the flush position. Standby: the greater of received and replayed.
+    /// The current WAL position. On a primary it is the flush position. On a standby it is the greater of the
+    /// received and the replayed position.
     public var position: Position?
     public var replayed: LSN?
-    /// Standby with its gate closed: every complete record of the local WAL has been replayed. Anything
-    /// beyond is a partial record.
+    /// Whether a standby whose walreceiver is blocked has replayed every complete record of its local WAL.
+    /// Any WAL beyond that point is an incomplete record.
     public var hasReplayedAll = false
-    /// A standby that does not stream has WAL left to replay. Postgres connects upstream only after that.
+    /// Whether a standby that is not streaming still has local WAL to replay. Postgres connects to its
+    /// upstream server only after it has replayed that WAL.
     public var hasBacklog = false
-    /// If the WAL ends in a partial record: where that record would end. Its flushed part lies past
-    /// `settled`.
+    /// The LSN at which the last record would end, if the WAL ends with an incomplete record; otherwise nil.
+    /// The flushed part of that record lies beyond `settled`.
     public var begunRecordEnd: LSN?
-    /// The standby has replayed all its WAL, and refuses connections until it has received more.
+    /// Whether the standby has replayed all its WAL, and refuses connections until it has received more.
     public var awaitsLog = false
-    /// Standby with its gate closed: a session blocks replay, so the end of the WAL stays unknown.
+    /// Whether a client session blocks replay on a standby whose walreceiver is blocked. The end of the WAL
+    /// stays unknown as long as replay cannot continue.
     public var isReplayHeldUp = false
-    /// Standby: whether a walreceiver is streaming, from where, and under which application name.
+    /// Whether the standby's walreceiver is streaming. `streamingFrom` and `streamingName` give its upstream
+    /// server and its application name.
     public var streaming: Bool
     public var streamingFrom: String?
     public var streamingName: String?
-    /// Primary: what each standby, by application name, has flushed.
+    /// The replication progress of each standby that is connected to this primary, identified by its
+    /// application name.
     public var standbys: [StandbyProgress]
-    /// Primary: the last checkpoint was written on this timeline (rewinds may start from here).
+    /// The timeline of the primary's last checkpoint. Other members can be rewound against the primary once
+    /// this is the primary's current timeline.
     public var checkpointTimeline: Timeline?
     public var version: String?
-    /// Why this node could not be promoted as it stands; nil when it could.
+    /// The reason why this node could not be promoted in its current state. It is nil if the node could be
+    /// promoted.
     public var unpromotable: String?
-    /// That reason is only that an operator has paused or delayed replay on purpose.
+    /// Whether the only reason for `unpromotable` is that an operator has deliberately paused or delayed
+    /// replay.
     public var isKeptBehind = false
     public static let replayPaused = "its replay is paused (resume it with pg_wal_replay_resume())"
-    /// An operator has paused replay and not resumed it. That also holds while Postgres is stopped.
+    /// Whether an operator has paused WAL replay and not resumed it. The value stays true while Postgres is
+    /// stopped.
     public var isReplayPaused = false
-    /// Postgres was started during such a pause, and replays no commit until its next start.
+    /// Whether Postgres was started while an operator had paused replay. If so, Postgres replays no commit
+    /// until its next start.
     public var wasStartedPaused = false
-    /// The standby is unpromotable because its settings are lower than the WAL requires: replay is paused,
-    /// and a promotion would end Postgres. The next start as a standby uses the required values.
+    /// Whether the standby cannot be promoted because its settings, such as `max_connections`, are lower than
+    /// the WAL requires. Postgres has then paused replay, and would shut down if promoted. The next start as
+    /// a standby uses the required values.
     public var isBelowRequirements = false
-    /// The postmaster was asked to stop, and may wait for its clients indefinitely.
+    /// Whether the postmaster has been asked to shut down. It may wait for its clients indefinitely.
     public var isStopping = false
-    /// Settings that come into force with a restart only; empty when none wait for one.
+    /// The changed settings that take effect only after a restart of Postgres. It is empty if there are none.
     public var pendingRestart: [String] = []
-    /// The settings for synchronous commits differ from what the agent configured, because they were set
-    /// elsewhere, or the TLS files are outdated. Configuring again repairs that.
+    /// Whether Postgres has drifted from the agent's configuration: the settings for synchronous commit were
+    /// overridden elsewhere, or the TLS files are outdated. The agent repairs the drift by configuring
+    /// Postgres again.
     public var hasDrifted = false
-    /// Postgres' error when it refused or failed the agent's query; nil when it answered.
+    /// The error with which Postgres refused or failed the agent's status query. It is nil if Postgres
+    /// answered.
     public var error: String?
-    /// The postmaster is suspended by a signal, until it gets SIGCONT.
+    /// Whether the postmaster is suspended by a signal. It stays suspended until it receives SIGCONT.
     public var isSuspended = false
-    /// While Postgres starts: the WAL segment that replay is at, without its timeline. Later ones sort later.
+    /// The name of the WAL segment that Postgres is replaying while it starts, without the timeline part. The
+    /// names of later segments sort later.
     public var replaySegment: String?
-    /// While Postgres starts, in either role: from the beginning of that segment to the end of the WAL.
+    /// The WAL that Postgres still has to replay while it starts, as primary or as standby. The range runs
+    /// from the beginning of `replaySegment` to the end of the WAL.
     public var recoveryLeft: ClosedRange<LSN>?
-    /// Set when Postgres runs with the cluster's previous settings, because it did not start with the new.
+    /// The new cluster-wide settings with which Postgres failed to start. It is nil unless Postgres runs with
+    /// the previous settings for that reason.
     public var refusedSettings: RefusedSettings?
-    /// Primary: how many members can stream from it, beside the users' own slots; nil when not known.
+    /// How many members can stream from this primary, in addition to the users' own replication slots. It is
+    /// nil if unknown.
     public var standbyCapacity: Int?
-    /// Primary: changes when a logical slot is created, dropped or advanced; nil while there is none.
+    /// A digest of the primary's logical replication slots, which changes when a slot is created, dropped or
+    /// advanced. It is nil while there is no logical slot.
     public var slotDigest: String?
-    /// Postgres presents an operator's certificate instead of the agents'; nil when that is not known.
+    /// Whether Postgres presents an operator's TLS certificate instead of the certificate that the agents
+    /// issue. It is nil if unknown.
     public var showsOwnCertificate: Bool?
-    /// Primary: `archive_mode` is on, with a library or a command that does something.
+    /// Whether this primary archives WAL: `archive_mode` is on, and the archive library or command is not a
+    /// no-op.
     public var archives = false
-    /// Nil while this member has no files of a major upgrade.
+    /// How far a major upgrade has progressed in this member's files. It is nil while the member has no files
+    /// of an upgrade.
     public var upgrade: UpgradeStage?
 
     public init(state: State, takenAt: Instant) {
@@ -120,10 +151,10 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     }
 }
 
-/// Settings of the cluster that Postgres did not start with.
+/// The cluster-wide Postgres settings with which Postgres failed to start.
 public struct RefusedSettings: Hashable, Codable, Sendable {
     public var names: [String]
-    /// Postgres' own error message.
+    /// The error message that Postgres gave for the failed start.
     public var reason: String
 
     public init(names: [String], reason: String) {

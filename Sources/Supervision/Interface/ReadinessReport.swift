@@ -1,29 +1,34 @@
 public import Consensus
 
-/// What a member tries in order to know that it is ready (protocol: Readiness).
+/// The checks that a member runs to find out whether it is ready, which means able to work both as primary
+/// and as standby (protocol: Readiness).
 public enum ReadinessCheck: String, CaseIterable, Sendable {
     case login, tls, rules, libraries, writes, programs, start, space, proxy, replication, checksums
     case collations
-    // See `PrimaryDuties`.
+    // The following checks test what the member would have to do as primary, besides serving clients and
+    // standbys. See `PrimaryDuties`.
     case archive, slots, subscriptions, hook
     case secondArchive = "second-archive"
-    // The node concludes these from what it knows.
+    // The following checks need no probe. The agent derives their results from what it already knows.
     case postgres, state, agent, role, replay, architecture
-    /// The agent would start again with its settings, and the machine has the member's address.
+    /// Checks that the agent could start again with its current configuration, and that the machine has the
+    /// member's address.
     case settings
-    /// The running Postgres has not been tried yet.
+    /// Stands for the fact that the checks have not yet run against the running Postgres.
     case pending
 }
 
-/// One reason why a member is not ready. The keys are those of `not_ready` in the status.
+/// One reason why a member is not ready. The JSON keys are those of the `not_ready` entries in the status
+/// output.
 public struct ReadinessFault: Hashable, Codable, Sendable {
-    /// A `ReadinessCheck`, as text: a later release may know more of them.
+    /// The raw value of the `ReadinessCheck` that failed. It is a string because a later release may add
+    /// checks.
     public var check: String
     public var reason: String
     public var remedy: String
-    /// No new client gets in.
+    /// Whether the fault prevents every new client from connecting. Nil means false.
     public var barsClients: Bool?
-    /// A restart of Postgres would end the fault.
+    /// Whether a restart of Postgres would repair the fault. Nil means false.
     public var restartRepairs: Bool?
     public var reasonCode: ReasonCode?
 
@@ -32,7 +37,8 @@ public struct ReadinessFault: Hashable, Codable, Sendable {
         case restartRepairs = "restartMends"
     }
 
-    /// Each heartbeat carries the faults, so Postgres' messages are cut to this length.
+    /// The maximum length of `reason`, in characters. Longer messages from Postgres are truncated, because
+    /// the faults are sent with every heartbeat.
     static let longestReason = 400
 
     public init(
@@ -47,7 +53,8 @@ public struct ReadinessFault: Hashable, Codable, Sendable {
     public func isOf(_ check: ReadinessCheck) -> Bool { self.check == check.rawValue }
 }
 
-/// A candidate for the primary role to which a member can't open a replication connection.
+/// A member that may become the primary, and to which the reporting member cannot open a replication
+/// connection.
 public struct FailedSource: Hashable, Codable, Sendable {
     public var member: MemberID
     public var error: String
@@ -57,35 +64,42 @@ public struct FailedSource: Hashable, Codable, Sendable {
     }
 }
 
-/// What the readiness probe is to try. Another plan makes it try again at once.
+/// The input of the readiness probe, which says what the probe must test. When the plan changes, the probe
+/// runs again at once.
 public struct ReadinessPlan: Hashable, Sendable {
-    /// This member's own Postgres, as the others connect to it.
+    /// The connection parameters with which other members connect to this member's Postgres.
     public var own: Upstream
-    /// The other members that may become primary, and that should take a replication connection now.
+    /// The other members that may become the primary, and that should accept a replication connection now.
     public var sources: [Upstream]
     public var access: AccessPolicy?
-    /// A primary is open, so the local proxy should lead to it.
+    /// Whether the probe tests the local proxy. This is true while a primary accepts writes, because the
+    /// proxy should then route to that primary.
     public var triesProxy: Bool
-    /// When Postgres last ended or was configured.
+    /// The last time at which the local Postgres exited, was resumed or was reconfigured.
     public var changedAt: Instant?
-    /// A clone has caught up with the primary.
+    /// Whether the member's data is valid. After a clone, the data becomes valid when the member has caught
+    /// up with the primary.
     public var isDataValid = false
-    /// The other members' `MemberReport.damagedFiles`: a clone may have copied the damage from here.
+    /// The files that other members report as damaged (`MemberReport.damagedFiles`). The probe checks the
+    /// same files locally, because a clone may have copied the damage from this member.
     public var suspectFiles: [String] = []
-    /// Nil on a member that is never promoted.
+    /// What the member would have to do as primary, such as archiving WAL. It is nil on a member that is
+    /// never promoted.
     public var duties: PrimaryDuties?
-    /// On the primary: the standbys that have stopped streaming. A change makes it try them at once.
+    /// The standbys that have stopped streaming from this member, if it is the primary. When the list
+    /// changes, the probe tests its connections to them at once.
     var idleStandbys: [MemberID] = []
 }
 
-/// Something that an operator still has to do, and that does not make a member unready.
+/// A task that an operator still has to do, but that does not make a member fail its readiness checks.
 public struct RemainingWork: Hashable, Sendable {
     public enum Kind: String, Sendable {
-        /// Indexes were built with other collations than those that the primary has now.
+        /// Some indexes must be rebuilt, because they were built with other collations than the primary has
+        /// now.
         case reindex
-        /// Extensions are still at the versions from before a major upgrade.
+        /// Some extensions still have the versions that they had before a major upgrade.
         case extensionUpdates = "extensions"
-        /// pg_upgrade has warned of something that the agent can't check.
+        /// pg_upgrade has printed a warning about something that the agent cannot check.
         case upgradeWarnings = "warnings"
     }
 
@@ -98,25 +112,27 @@ public struct RemainingWork: Hashable, Sendable {
     }
 }
 
-/// The result of one round of the readiness probe.
+/// The result of one run of the readiness probe, which performs the readiness checks.
 public struct ReadinessReport: Sendable {
-    /// When the round began.
+    /// The time at which this run of the probe began.
     public var takenAt: Instant
-    /// The checks that passed, each with what was tried.
+    /// The checks that passed, each with a description of what was tested.
     public var passed: [(check: ReadinessCheck, text: String)] = []
-    /// The checks that could not be made, or only in part, each with the reason.
+    /// The checks that could not be performed, or only in part, each with the reason.
     public var unproven: [(check: ReadinessCheck, text: String)] = []
     public var faults: [ReadinessFault] = []
     public var failedSources: [FailedSource] = []
-    /// The members whose last replication connection succeeded, in this round or an earlier one.
+    /// The members to which the latest replication connection succeeded, in this run of the probe or an
+    /// earlier run.
     public var workingSources: [MemberID] = []
-    /// Some of the files with damaged pages, each as its database's directory and its name.
+    /// Some of the relation files that have damaged pages. Each entry consists of the database's directory
+    /// and the file name.
     public var damagedFiles: [String] = []
     public var remainingWork: [RemainingWork] = []
 
-    /// The time between two rounds while nothing changes.
+    /// The time between two runs of the readiness probe while nothing changes.
     public static let interval = Duration.seconds(45)
-    /// An older report proves nothing: the probe may hang.
+    /// The maximum age of a report. An older report is not trusted, because the probe may be hanging.
     static let validity = interval * 3
 
     public init(takenAt: Instant) { self.takenAt = takenAt }

@@ -1,11 +1,13 @@
-/// What programs decide by, beside a sentence for people (docs/internals/compatibility.md: Reasons).
+/// A machine-readable code that accompanies a human-readable reason. Code decides by this value, and never by
+/// the wording of the reason (docs/internals/compatibility.md: Reasons).
 public enum ReasonCode: String, Codable, Sendable {
-    /// Nothing depends on which reason it is. A later release's codes read as this one.
+    /// Any reason that needs no special handling. An unknown code from a later release is also decoded as
+    /// `other`.
     case other = "other"
-    /// The obstacle ends without an operator.
+    /// The obstacle will go away without any action by an operator.
     case temporary = "temporary"
     case bootWait = "bootWait"
-    /// An operator has paused or delayed replay on purpose.
+    /// An operator has deliberately paused or delayed the member's WAL replay.
     case keptBehind = "keptBehind"
     case released = "released"
 
@@ -16,6 +18,8 @@ public enum ReasonCode: String, Codable, Sendable {
     var isTemporary: Bool { self == .temporary || self == .bootWait }
 }
 
+/// A human-readable reason together with its `ReasonCode`. A string literal gives a reason with the code
+/// `other`.
 struct Reason: ExpressibleByStringInterpolation {
     let code: ReasonCode
     let text: String
@@ -24,7 +28,8 @@ struct Reason: ExpressibleByStringInterpolation {
     init(stringLiteral text: String) { self.init(.other, text) }
 }
 
-/// One line of a `CommandAnswer`.
+/// One line of the answer to an operator's command (`CommandAnswer`), which is either plain text or a
+/// warning.
 public struct AnswerLine: Hashable, Sendable {
     public let text: String
     public let isWarning: Bool

@@ -1,7 +1,9 @@
-// The only code that reads our own sentences. It translates those of release 0.4 when they are received.
+// This file provides compatibility with release 0.4, which sends reasons and warnings as plain sentences
+// without codes. It is the only code that parses the wording of Matriarch's own messages.
 
 extension ReasonCode {
-    /// Release 0.4 sends no codes and decides by these beginnings, so the sentences must keep them.
+    /// The beginnings of the messages that release 0.4 recognizes, each with its code. That release sends no
+    /// codes and makes decisions by these prefixes, so the messages must keep them.
     private static let beginnings: [(text: String, code: ReasonCode)] = [
         ("no cluster yet", .temporary), ("not a member", .temporary), ("the cluster knows it at", .temporary),
         ("the guard does not answer", .temporary), ("a rewind of its data was interrupted", .temporary),
@@ -15,7 +17,8 @@ extension ReasonCode {
     }
 }
 
-/// The JSON of all releases has a line as it is printed.
+/// In JSON, every release encodes an answer line as the string that is printed. A warning is recognized by
+/// its prefix.
 extension AnswerLine: Codable {
     private static let mark = "warning: "
 

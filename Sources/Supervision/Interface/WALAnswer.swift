@@ -1,8 +1,8 @@
-/// The answer to a request to wait until the local WAL reaches an LSN.
+/// The result of waiting until the local Postgres has reached a requested LSN.
 public enum WALAnswer: Hashable, Sendable {
     case reached(LSN)
-    /// The wait timed out, and the WAL has reached this LSN.
+    /// The wait timed out. The value is the LSN that the local Postgres has reached so far.
     case late(LSN)
-    /// The position is unknown, for this reason.
+    /// The local WAL position is unknown. The value is the reason.
     case unknown(String)
 }

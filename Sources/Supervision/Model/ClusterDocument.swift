@@ -2,10 +2,12 @@ public import Consensus
 
 /// The replicated state of the cluster: everything that all members must agree on (protocol: The document).
 ///
-/// Actions on Postgres derive from a *committed* document only. The document is read at every step and is
-/// part of most values, so its content is copy-on-write.
+/// Agents change Postgres only according to a *committed* document, which a majority of the voters has
+/// stored. The document is read for every decision and is part of many values, so its content is
+/// copy-on-write.
 public struct ClusterDocument: RegisterDocument {
-    /// Add a new field here, not to a nested type: an older version keeps unknown fields at this level only.
+    /// The stored fields of the document. Add a new field here and not to a nested type, because an older
+    /// release preserves unknown fields only at this top level.
     private struct Content: Hashable, Codable, Sendable {
         var clusterID: String
         var clusterName: String
@@ -26,37 +28,38 @@ public struct ClusterDocument: RegisterDocument {
         var loan: VoteLoan?
         var pause: Pause?
         var credentials: Credentials
-        /// Nil until the first override.
+        /// The times that an operator accepted a possible loss of data. It is nil until the first time.
         var overrides: [Override]?
-        /// Nil until the first relay is chosen.
+        /// The cascading standbys of the regions. It is nil until the first cascading standby is chosen.
         var relays: [MemberID]?
-        /// Nil while no Postgres setting is shared.
+        /// The Postgres settings that all members share. It is nil while there are none.
         var postgresSettings: [PostgresSetting]?
         var wantedLeaseMilliseconds: Int64?
-        /// Nil while no key is revoked.
+        /// The revoked certificate keys of removed members. It is nil while there are none.
         var revokedKeys: [RevokedKey]?
         var security: Security?
         var accessPassage: AccessPassage?
-        /// Nil while every member's proxy is known to take the path that the access rules need.
+        /// The members whose proxies may not yet use the source addresses that the access rules need. It is
+        /// nil while there are none.
         var unaliased: [MemberID]?
         var backup: BackupPolicy?
         var backupRecord: BackupRecord?
         var backupVerification: BackupVerification?
         var secondBackups: Backups?
-        /// Nil while no standby streams from the member that its tag names.
+        /// The standbys that stream from the member in their `replicatefrom` tag, or nil if there are none.
         var cascades: [Cascade]?
-        /// Nil while no command waits for its time.
+        /// The commands that are scheduled for a later time. It is nil while there are none.
         var scheduled: [ScheduledCommand]?
-        /// Nil until an operator releases the cluster.
+        /// Whether an operator has ended Matriarch's management of the cluster. Nil means false.
         var isReleased: Bool?
-        /// Nil while `tuning` is off.
+        /// Whether the setting `tuning` is on. Nil means off.
         var isTuned: Bool?
         var diskReadOnlyAt: Int?
         var fullDisk: FullDisk?
         var upgrade: MajorUpgrade?
-        /// Nil in a cluster that was created before release 0.4.
+        /// See `ClusterDocument.hasPeerOperator`. It is nil in a cluster created before release 0.4.
         var hasPeerOperator: Bool?
-        /// Nil while `proxy_sessions` is close.
+        /// Whether the setting `proxy_sessions` is `keep`. Nil means `close`.
         var keepsSessions: Bool?
         var source: StandbySource?
         var formerSource: [SourceLogin.Host]?
@@ -65,24 +68,27 @@ public struct ClusterDocument: RegisterDocument {
         var sourceSince: Term?
         var sourceReplacements: Int?
         var partner: SourceLogin?
-        /// Nil unless the cluster has been a standby cluster.
+        /// See `ClusterDocument.keepsOperatorPassword`. It is nil unless the cluster has been a standby
+        /// cluster.
         var keepsOperatorPassword: Bool?
-        /// Nil is the default, and 0 is off.
+        /// The setting `maximum_replay_time` in milliseconds. Nil means the default, and 0 means off.
         var maximumReplayMilliseconds: Int64?
-        /// Nil while `lease_expiry` is stop.
+        /// Whether the setting `lease_expiry` is `suspend`. Nil means `stop`.
         var suspendsPrimary: Bool?
-        /// Nil while `proxy_tls` is passthrough.
+        /// Whether the proxies terminate TLS. Nil means that the setting `proxy_tls` is `passthrough`.
         var terminatesTLS: Bool?
 
         static func knows(_ field: String) -> Bool { Content.CodingKeys(stringValue: field) != nil }
     }
 
-    /// `maximum_replay_time` of a document that has none.
+    /// The default of `maximum_replay_time`, which applies if the document stores no value.
     private static let usualReplayTime = Duration.seconds(60)
 
-    /// Always one element. An array gives copy-on-write, and its `==` checks for shared storage first.
+    /// The content, in an array that always has exactly one element. An array provides copy-on-write, and its
+    /// `==` is fast when both sides share their storage.
     private var cell: [Content]
-    /// Kept outside `Content`, because this version never reads these fields.
+    /// The fields that a newer release has added. They are outside `Content`, because this release only
+    /// passes them on.
     private var unknown = UnknownFields()
 
     public var clusterID: String {
@@ -93,12 +99,12 @@ public struct ClusterDocument: RegisterDocument {
         get { cell[0].clusterName }
         set { cell[0].clusterName = newValue }
     }
-    /// Counts the times that an operator forced a new quorum.
+    /// A number that starts at 1 and increases each time that an operator forces a new quorum.
     public var generation: Int {
         get { cell[0].generation }
         set { cell[0].generation = newValue }
     }
-    /// The system identifier of the database; nil until the bootstrap has created the database.
+    /// The Postgres system identifier of the data. It is nil until the bootstrap has created the database.
     public var systemIdentifier: UInt64? {
         get { cell[0].systemIdentifier }
         set { cell[0].systemIdentifier = newValue }
@@ -107,12 +113,13 @@ public struct ClusterDocument: RegisterDocument {
         get { cell[0].founding }
         set { cell[0].founding = newValue }
     }
-    /// Sorted by id.
+    /// The members of the cluster, sorted by `id`.
     public var members: [Member] {
         get { cell[0].members }
         set { cell[0].members = newValue }
     }
-    /// Removed members, the newest last. A removed member that comes back is told of its removal.
+    /// The members that were removed, the newest last. The list lets the cluster notify a removed member that
+    /// reconnects of its removal.
     public internal(set) var removed: [RemovedMember] {
         get { cell[0].removed }
         set { cell[0].removed = newValue }
@@ -141,7 +148,7 @@ public struct ClusterDocument: RegisterDocument {
         get { cell[0].primary }
         set { cell[0].primary = newValue }
     }
-    /// Oldest first; at least the newest 64.
+    /// The records of past promotions and their timelines, oldest first. At least the newest 64 are kept.
     public var lineages: [Lineage] {
         get { cell[0].lineages }
         set { cell[0].lineages = newValue }
@@ -154,7 +161,8 @@ public struct ClusterDocument: RegisterDocument {
         get { cell[0].switchover }
         set { cell[0].switchover = newValue }
     }
-    /// A vote that was lent for a switchover, until the target keeps or returns it.
+    /// The vote that was moved to a non-voter so that it can be the target of a switchover. It is nil again
+    /// once the target has kept the vote or returned it.
     public var loan: VoteLoan? {
         get { cell[0].loan }
         set { cell[0].loan = newValue }
@@ -167,7 +175,7 @@ public struct ClusterDocument: RegisterDocument {
         get { cell[0].credentials }
         set { cell[0].credentials = newValue }
     }
-    /// Each time that an operator accepted a possible loss of data, the newest last.
+    /// A record of each time that an operator accepted a possible loss of data, the newest last.
     public var overrides: [Override] {
         get { cell[0].overrides ?? [] }
         set { cell[0].overrides = newValue }
@@ -180,12 +188,13 @@ public struct ClusterDocument: RegisterDocument {
         set { cell[0].relays = newValue }
     }
 
-    /// The lease duration that an operator asked for; nil once it is in force.
+    /// The lease duration that an operator has requested, in milliseconds. It is nil once that duration is in
+    /// force.
     public var wantedLeaseMilliseconds: Int64? {
         get { cell[0].wantedLeaseMilliseconds }
         set { cell[0].wantedLeaseMilliseconds = newValue }
     }
-    /// The newest last.
+    /// The revoked certificate keys of members that an operator has removed, the newest last.
     var revokedKeys: [RevokedKey] {
         get { cell[0].revokedKeys ?? [] }
         set { cell[0].revokedKeys = newValue.isEmpty ? nil : newValue }
@@ -195,22 +204,26 @@ public struct ClusterDocument: RegisterDocument {
         get { cell[0].postgresSettings ?? [] }
         set { cell[0].postgresSettings = newValue.isEmpty ? nil : newValue }
     }
-    /// Nil in a cluster that release 0.2 began, until its operator turns something on.
+    /// The cluster's access rules and keys. It is nil in a cluster that was created by release 0.2, until an
+    /// operator enables a security feature.
     public var security: Security? {
         get { cell[0].security }
         set { cell[0].security = newValue }
     }
-    /// As it is stored; `passage` has it only while it holds.
+    /// The stored record of an unfinished change of the access rules. The record may be outdated; `passage`
+    /// returns it only while it applies to the current revision of `security`.
     var accessPassage: AccessPassage? {
         get { cell[0].accessPassage }
         set { cell[0].accessPassage = newValue }
     }
-    /// The members whose proxies may still bring clients from the member's own address.
+    /// The members whose proxies may still connect to Postgres from the member's own IP address, instead of
+    /// from an alias address that represents the client's network. Postgres rejects clients from these
+    /// members.
     var unaliased: [MemberID] {
         get { cell[0].unaliased ?? [] }
         set { cell[0].unaliased = newValue.isEmpty ? nil : newValue }
     }
-    /// Nil until an operator sets backups up.
+    /// The backup configuration. It is nil until an operator sets up backups.
     public var backup: BackupPolicy? {
         get { cell[0].backup }
         set { cell[0].backup = newValue }
@@ -223,7 +236,8 @@ public struct ClusterDocument: RegisterDocument {
         get { cell[0].backupVerification }
         set { cell[0].backupVerification = newValue }
     }
-    /// As it is stored; `backups(_:)` has it only beside a first repository.
+    /// The stored state of the second backup repository. `backups(_:)` returns this state only while a first
+    /// repository is configured too.
     var secondBackups: Backups? {
         get { cell[0].secondBackups }
         set { cell[0].secondBackups = newValue }
@@ -232,77 +246,87 @@ public struct ClusterDocument: RegisterDocument {
         get { cell[0].cascades ?? [] }
         set { cell[0].cascades = newValue.isEmpty ? nil : newValue }
     }
-    /// The earliest first.
+    /// The switchovers and restarts that are scheduled for a later time, the earliest first.
     public var scheduled: [ScheduledCommand] {
         get { cell[0].scheduled ?? [] }
         set { cell[0].scheduled = newValue.isEmpty ? nil : newValue }
     }
-    /// The cluster has ended, and `primary` names the member that stays the primary (protocol: Leaving).
+    /// Whether an operator has ended Matriarch's management of the cluster. If so, `primary` names the member
+    /// that remains the primary (protocol: Leaving).
     public var isReleased: Bool {
         get { cell[0].isReleased ?? false }
         set { cell[0].isReleased = newValue ? true : nil }
     }
-    /// Each member fits Postgres' settings to its machine.
+    /// Whether each member adapts the settings of its Postgres to the size of its machine.
     public var isTuned: Bool {
         get { cell[0].isTuned ?? false }
         set { cell[0].isTuned = newValue ? true : nil }
     }
-    /// While no access rules are set, the operator's role logs in over the Unix socket by peer.
+    /// Whether the operator's role logs in over the Unix socket by peer authentication, as long as no access
+    /// rules are set.
     public var hasPeerOperator: Bool {
         get { cell[0].hasPeerOperator ?? false }
         set { cell[0].hasPeerOperator = newValue ? true : nil }
     }
-    /// The proxies move their sessions to the next primary at a switchover.
+    /// Whether the proxies keep client sessions open in a switchover and move them to the next primary.
     public var keepsSessions: Bool {
         get { cell[0].keepsSessions ?? false }
         set { cell[0].keepsSessions = newValue ? true : nil }
     }
-    /// The proxies terminate the TLS of their clients.
+    /// Whether the proxies terminate their clients' TLS connections, instead of passing TLS through.
     public var terminatesTLS: Bool {
         get { cell[0].terminatesTLS ?? false }
         set { cell[0].terminatesTLS = newValue ? true : nil }
     }
-    /// Set in a standby cluster, until its first primary is open.
+    /// The external cluster from which this standby cluster replicates. It is nil in an ordinary cluster, and
+    /// becomes nil when the promotion of a standby cluster succeeds.
     public var source: StandbySource? {
         get { cell[0].source }
         set { cell[0].source = newValue }
     }
-    /// The hosts that `standby_source` has named ever since the cluster was promoted.
+    /// The hosts that the setting `standby_source` has listed ever since this cluster was promoted. Such a
+    /// leftover setting does not block writes.
     var formerSource: [SourceLogin.Host]? {
         get { cell[0].formerSource }
         set { cell[0].formerSource = newValue }
     }
-    /// The role as which the cluster followed them. That site may be rewound as this role.
+    /// The Postgres role with which this cluster replicated from its source before it was promoted. The
+    /// former source may use this role to run pg_rewind against this cluster.
     var formerSourceRole: String? {
         get { cell[0].formerSourceRole }
         set { cell[0].formerSourceRole = newValue }
     }
-    /// No primary may open. This becomes `source` once the other site is promoted.
+    /// The login for the other site while this cluster is being demoted to a standby cluster; otherwise nil.
+    /// While it is set, no primary may accept writes. It moves to `source` once the other site is promoted.
     public var demotion: SourceLogin? {
         get { cell[0].demotion }
         set { cell[0].demotion = newValue }
     }
-    /// The term in which a demotion last became `source`. No freeze of an earlier term holds any more.
+    /// The Raft term in which this cluster last became a standby cluster by a demotion. A freeze (a
+    /// failover's order to stop receiving WAL) from an earlier term no longer applies.
     var sourceSince: Term? {
         get { cell[0].sourceSince }
         set { cell[0].sourceSince = newValue }
     }
-    /// Counts the times that an operator gave the cluster's data up for a source with another history.
+    /// How many times an operator has discarded this cluster's data in order to replicate from a source with
+    /// a different WAL history.
     var sourceReplacements: Int {
         get { cell[0].sourceReplacements ?? 0 }
         set { cell[0].sourceReplacements = newValue }
     }
-    /// How to log in at the site that this cluster followed, or was to follow, before its promotion.
+    /// The login for the other site, from which this cluster replicated, or was about to replicate, before
+    /// this cluster was promoted.
     var partner: SourceLogin? {
         get { cell[0].partner }
         set { cell[0].partner = newValue }
     }
-    /// The operator's role keeps the password that it had at the source, until a rotation.
+    /// Whether the operator's role keeps the password that it had in the cluster from which this cluster was
+    /// cloned as a standby cluster. A password rotation ends this.
     var keepsOperatorPassword: Bool {
         get { cell[0].keepsOperatorPassword ?? false }
         set { cell[0].keepsOperatorPassword = newValue ? true : nil }
     }
-    /// Nil is off.
+    /// The value of the setting `maximum_replay_time`. It is nil if the limit is turned off.
     public var maximumReplayTime: Duration? {
         get {
             let time = cell[0].maximumReplayMilliseconds.map { .milliseconds($0) } ?? Self.usualReplayTime
@@ -317,17 +341,17 @@ public struct ClusterDocument: RegisterDocument {
         get { cell[0].suspendsPrimary ?? false }
         set { cell[0].suspendsPrimary = newValue ? true : nil }
     }
-    /// In per cent; nil is off.
+    /// The disk usage, in per cent, at which the cluster becomes read-only. It is nil if the limit is off.
     public var diskReadOnlyAt: Int? {
         get { cell[0].diskReadOnlyAt }
         set { cell[0].diskReadOnlyAt = newValue }
     }
-    /// Set while applications' writes are refused for lack of disk space.
+    /// The record of a nearly full disk. It is nil unless applications' writes are refused for lack of space.
     public var fullDisk: FullDisk? {
         get { cell[0].fullDisk }
         set { cell[0].fullDisk = newValue }
     }
-    /// Nil until the first major upgrade begins.
+    /// The current or latest major upgrade of Postgres. It is nil until the first major upgrade begins.
     public var upgrade: MajorUpgrade? {
         get { cell[0].upgrade }
         set { cell[0].upgrade = newValue }
@@ -366,7 +390,8 @@ public struct ClusterDocument: RegisterDocument {
     }
 }
 
-/// One member's attempt to create the first database. A later attempt recognizes leftovers by this record.
+/// One member's attempt to create the cluster's first database. A later attempt uses this record to recognize
+/// the files that an unfinished attempt left behind.
 public struct BootstrapAttempt: Hashable, Codable, Sendable {
     public var attempt: Term
     public var member: MemberID
@@ -380,27 +405,30 @@ public struct BootstrapAttempt: Hashable, Codable, Sendable {
 /// The member that holds the primary role, or held it last.
 public struct PrimaryRecord: Hashable, Codable, Sendable {
     public var member: MemberID
-    /// The term in which this primary writes.
+    /// The Raft term in which this member was allowed to accept writes as the primary.
     public var epoch: Term
-    /// The timeline of this primary's lineage.
+    /// The timeline on which this primary writes WAL.
     public var timeline: Timeline
 }
 
-/// A request for a switchover. It is committed before the first step, so that every member can report it.
+/// A request for a switchover. The request is committed to the document before the switchover begins, so that
+/// every member can report it.
 public struct SwitchoverIntent: Hashable, Codable, Sendable {
     public var target: MemberID
     public var from: MemberID
-    /// The term in which the switchover began. The intent is void in later terms.
+    /// The Raft term in which the switchover began. The request is void in later terms.
     public var term: Term
-    /// What asked for the switchover, such as `command`, `signal` or `stop`.
+    /// The trigger of the switchover, such as `command`, `signal` or `stop`.
     public var reason: String
 }
 
-/// A vote lent to a switchover's target that had none. The former voters are kept in case the target does not
-/// take over (protocol: Switchover to a member without a vote).
+/// A vote that was moved to the target of a switchover, because only a voter can be the primary. The former
+/// voters are recorded so that they can be restored if the target does not take over (protocol: Switchover to
+/// a member without a vote).
 public struct VoteLoan: Hashable, Codable, Sendable {
     public var target: MemberID
     public var before: [MemberID]
-    /// The former primary region, when the leadership moves to another region (protocol: Region move).
+    /// The former primary region, if the switchover moves the primary to another region; otherwise nil
+    /// (protocol: Region move).
     public var region: String?
 }

@@ -1,5 +1,5 @@
-/// Names and passwords that are the same on all members; they travel in the document, over authenticated
-/// links only.
+/// The names and passwords of the Postgres roles that are the same on all members. They are part of the
+/// replicated cluster state, which is sent only over authenticated connections.
 public struct Credentials: Hashable, Codable, Sendable {
     public var operatorRole: String
     public var operatorPassword: String

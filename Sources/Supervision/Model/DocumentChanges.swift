@@ -1,14 +1,18 @@
 import Consensus
 
-/// The changes that a leader makes to the document for a promotion, as pure functions.
+/// The changes that the Raft leader makes to the cluster document (the replicated cluster state) for a
+/// promotion, as pure functions. A new timeline is *reserved* before the promotion, and *opened* after the
+/// promotion has succeeded.
 extension ClusterDocument {
-    /// Reserves a new timeline for `member`, and burns earlier reservations that were never opened.
+    /// Returns a copy of the document that reserves a new timeline for `member` and records `member` as the
+    /// primary. Earlier reservations whose promotions were never seen to succeed are marked `burnt`, so that
+    /// no member follows them.
     func reserving(for member: MemberID, term: Term, from position: Position) -> ClusterDocument {
         var next = self
         for index in next.lineages.indices where next.lineages[index].status == .reserved {
             if isUnopenedTip(position, of: member), next.lineages[index].timeline == position.timeline {
-                // The member continues from a promotion whose end was not seen. That lineage becomes an
-                // ancestor.
+                // The member is already on this timeline, from an earlier promotion whose success was never
+                // recorded. That timeline becomes the parent of the new timeline.
                 next.lineages[index].status = .open
                 next.lineages[index].switchLSN = next.lineages[index].startLSN
             } else {
@@ -26,7 +30,8 @@ extension ClusterDocument {
         return next
     }
 
-    /// Opens the reserved lineage after its promotion has succeeded.
+    /// Returns a copy of the document that records the successful promotion to the reserved `timeline`, which
+    /// branched from its parent at `switchLSN`.
     func opening(_ timeline: Timeline, at switchLSN: LSN) -> ClusterDocument {
         var next = fulfillingOverride()
         next.source = nil
@@ -35,11 +40,13 @@ extension ClusterDocument {
             next.lineages[index].switchLSN = switchLSN
         }
         guard let primary = next.primary?.member else { return next }
-        // Cancel a pending removal of the new primary: the member is needed, and would remove itself.
+        // Cancel a pending removal of the new primary. The cluster needs this member, which would otherwise
+        // go on to remove itself.
         return next.keeping(primary)
     }
 
-    /// The plan lists the timeline numbers between the parent and the reserved one, which Postgres must skip.
+    /// Returns the plan for a promotion to the reserved `timeline`. The plan lists the timeline IDs between
+    /// the parent timeline and `timeline`, which Postgres must skip.
     func promotionPlan(to timeline: Timeline) -> PromotionPlan {
         let parent = lineage(timeline)?.parent ?? 0
         let skip = parent + 1 < timeline ? Array((parent + 1)..<timeline) : []

@@ -1,16 +1,18 @@
 public import Consensus
 
-/// How far this member's data can be trusted. The state is on disk before anything destructive begins
-/// (protocol: Rejoining).
+/// How far this member's data directory can be trusted. The agent writes the state to disk before it begins
+/// any destructive operation, such as a clone or a rewind (protocol: Rejoining).
 public enum DataState: String, Hashable, Codable, Sendable {
     case none = "none"
     case cloning = "cloning"
     case rewinding = "rewinding"
-    /// Not yet proven to hold all WAL that the primary had when the clone or rewind ended.
+    /// A clone or rewind has finished, but the member is not yet known to hold all the WAL that the primary
+    /// had at that moment.
     case joining = "joining"
     case valid = "valid"
 
-    /// The state in a message, after the member's name.
+    /// A phrase that describes the state in a message. It follows the member's name, as in "pg2 has valid
+    /// data".
     var condition: String {
         switch self {
         case .none: "has no valid data yet"
@@ -22,56 +24,69 @@ public enum DataState: String, Hashable, Codable, Sendable {
     }
 }
 
-/// What this member was about to do to its Postgres. The agent reads it after a crash.
+/// The role that this member was about to give its Postgres. The agent stores the value on disk, and reads it
+/// after a crash to learn what it was doing.
 public enum Intent: Hashable, Codable, Sendable {
     case standby
     case founding(attempt: Term)
     case promoting(epoch: Term, timeline: Timeline)
-    /// Clients are let in.
+    /// Postgres is the primary in the Raft term `epoch`, and clients are allowed to connect.
     case primary(epoch: Term)
 }
 
-/// The member's durable record about its own data.
+/// What a member stores on disk about the state of its own Postgres data directory.
 public struct DataRecord: Hashable, Codable, Sendable {
     public var state: DataState = .none
     public var frozenTerm: Term = 0
     public var intent: Intent = .standby
-    /// During a clone or rewind: the WAL of the old data that is not part of the cluster's history.
+    /// The range of the old data's WAL that is not part of the cluster's history. It is set only during a
+    /// clone or a rewind.
     public var divergence: Divergence?
-    /// How many of the clones that operators requested for this instance were begun; nil means none.
-    public var copiesBegun: Int?
-    /// Postgres was promoted or started by hand, so its WAL is not cluster history, whatever its timeline.
-    public var isStray: Bool?
-    /// Promotions of an older generation that are not in the history (protocol: A new generation); nil means
+    /// How many of the clones that operators have requested for this member have been started. Nil means
     /// none.
+    public var copiesBegun: Int?
+    /// Whether somebody promoted or started Postgres by hand. If so, its WAL is not part of the cluster's
+    /// history, whatever its timeline ID is.
+    public var isStray: Bool?
+    /// The promotions that this member knows of and that are not part of the cluster's history, for example
+    /// after an operator forced a new quorum (protocol: A new generation). It is nil if there are none.
     public var lostBranches: [Lineage]?
-    /// The system identifier of the data that a major upgrade last began to put in place here.
+    /// The Postgres system identifier of the data that a major upgrade most recently began to install on this
+    /// member.
     public var system: UInt64?
-    /// Set while the WAL may belong to another history than its timeline's number suggests. The data is
-    /// `joining` meanwhile, and gets this state once a comparison has proved the WAL to be the cluster's.
+    /// The state that the data gets once a comparison has proved that its WAL belongs to the cluster's
+    /// history. It is nil unless the WAL may belong to a different history than its timeline ID suggests.
+    /// While it is set, `state` is `joining`.
     public var unproven: DataState?
 
     public init() {}
 }
 
-/// Everything that a member finds again after a crash; one write covers all of it.
+/// The content of the agent's state file: everything that a member must remember across a crash. The whole
+/// value is saved in a single write.
 public struct DurableState: Hashable, Codable, Sendable {
     public var formatVersion = 1
     public var instance: Instance
     public var member: MemberID
     public var hard = HardState<ClusterDocument>()
     public var data = DataRecord()
-    /// The one bootstrap proposal that this member agreed to (protocol: Bootstrap).
+    /// The only proposal to bootstrap a cluster that this member has agreed to, or nil if it has agreed to
+    /// none (protocol: Bootstrap).
     public var grant: BootstrapProposal?
-    /// Counts the states that were written.
+    /// A counter that increases with each write of the state file.
     public var sequence: UInt64 = 0
-    /// The highest state sequence seen of each peer. It is saved with other writes and causes none itself.
+    /// The highest state-file `sequence` that this member has seen of each peer, which reveals a peer whose
+    /// state was rolled back. A change to this list causes no write of its own, and is saved with the next
+    /// write.
     public var witnesses: [SeenSequence] = []
-    /// Set after the node discarded its state: the cluster that it belongs to. Such a node never bootstraps.
+    /// The cluster to which the node belonged before it discarded its state, or nil if it never did. A node
+    /// with an origin never bootstraps a new cluster.
     public var origin: Belonging?
-    /// See `Node.storedBinding`.
+    /// The one agent process of each voter with which this member takes part in elections after voters have
+    /// moved to new addresses. See `Node.storedBinding`.
     var binding: Relocation.Binding?
-    /// Set once this machine was found to be a copy: the address at which its original answered.
+    /// The address at which the original machine answered, once this machine was found to be a copy of it;
+    /// otherwise nil.
     var duplicateOf: PeerAddress?
 
     public init(instance: Instance, member: MemberID) {
@@ -80,14 +95,15 @@ public struct DurableState: Hashable, Codable, Sendable {
     }
 }
 
-/// What a node keeps when it discards its state: its cluster, and the peers to ask for admission.
+/// What a node remembers when it discards its state: the ID of its cluster, and the peers that it can ask to
+/// admit it again.
 public struct Belonging: Hashable, Codable, Sendable {
     public var cluster: String
     public var peers: [PeerAddress]
 }
 
-/// A proposal to bootstrap exactly this cluster with exactly these founders, made by the first founder that
-/// could lead.
+/// A proposal to bootstrap a cluster with exactly this initial state and exactly these founding members. The
+/// proposer is the first founding member that is eligible to be the primary.
 public struct BootstrapProposal: Hashable, Codable, Sendable {
     public var document: ClusterDocument
     public var proposer: MemberID

@@ -1,52 +1,66 @@
 public import Consensus
 
-/// Everything that one agent sends to another in one frame.
+/// One message from one agent to another, sent in a single frame. It has a body, and optional fields that are
+/// piggybacked on the body.
 public struct Envelope: Hashable, Codable, Sendable {
-    /// Rare cases are `indirect`, so that the frequent ones are cheap to copy.
+    /// The main content of a message. The rare cases are `indirect`, so that the frequent cases are cheap to
+    /// copy.
     public enum Body: Hashable, Codable, Sendable {
         case consensus(Message<ClusterDocument>)
-        /// The leader of `term` asks a member to freeze and report its position. Repeated until answered.
+        /// In a failover, the Raft leader of `term` asks a member to freeze, which means to stop receiving
+        /// WAL, and to report where its WAL ends. The leader repeats the request until the member answers.
         case freeze(term: Term)
         indirect case frozen(FreezeAnswer)
-        /// A node that is not (or no longer) a member asks the leader for admission.
+        /// A node that is not a member, or is no longer a member, asks the Raft leader to admit it.
         indirect case join(JoinRequest)
         indirect case joinAnswer(JoinAnswer)
-        /// Founders looking for each other before there is a cluster.
+        /// A node announces itself to the other nodes that want to bootstrap a cluster, before the cluster
+        /// exists.
         indirect case founder(FounderHello)
         case foundingProposal(BootstrapProposal)
         case foundingGrant(cluster: String)
-        /// The sender's report has changed. Sent at once, instead of with the next heartbeat answer.
+        /// A message that only carries the envelope's optional fields. For example, a member sends a changed
+        /// `report` this way at once, instead of waiting for its next answer to a heartbeat.
         case news
-        /// An operator's command, forwarded to the member that handles it, and the answer.
+        /// An operator's command, forwarded to the member that handles it. The answer comes back as
+        /// `commandAnswer` with the same `id`.
         indirect case command(id: UInt64, Command)
         indirect case commandAnswer(id: UInt64, CommandAnswer)
-        /// A query between agents that decides nothing (events). `Node` never handles these.
+        /// A query between agents, for example for the event history, which `reply` answers. Such queries do
+        /// not affect the cluster's decisions, and `Node` never handles them.
         case question(id: UInt64, String)
-        /// Tells a boot of an agent that its state is older than one it once had (protocol: Rolled back).
+        /// Notifies a running agent that its state file is older than a state that its peers have already
+        /// seen from that member (protocol: Rolled back).
         case rolledBack(RollbackVerdict)
         case reply(id: UInt64, String)
     }
 
-    /// Nil before the sender belongs to a cluster.
+    /// The ID of the sender's cluster. It is nil until the sender belongs to a cluster.
     public var cluster: String?
     public var body: Body
-    /// Rides on appends and timeoutNow: the primary's beacon.
+    /// The Raft leader's announcement about the primary. It is attached to Raft's append and timeoutNow
+    /// messages.
     public var beacon: Beacon?
-    /// Rides on append answers: the sender's state.
+    /// The sender's report of its own state. It is attached to answers to Raft's append messages, and to
+    /// `news` messages.
     public var report: MemberReport?
-    /// Rides on appends: the leader's last report of each member, so that any node can answer for all.
+    /// The latest report that the Raft leader has of each member, so that any node can show the status of the
+    /// whole cluster. It is attached to append messages.
     public var roster: [RosterLine]?
-    /// How far the sender's state file has got. The caller that sends the envelope fills this in.
+    /// The sequence numbers of the sender's state file, by which peers detect that the file was rolled back.
+    /// The code that transmits the envelope fills this in.
     public var life: StateSequence?
     public var rollCall: RollCallWord?
     public var claim: AddressClaim?
     var duplicate: DuplicateVerdict?
-    /// The sender knows that its machine is a copy of the member's.
+    /// Whether the sender knows that it runs on a copy of the member's machine, such as a cloned virtual
+    /// machine.
     var isFromDuplicate: Bool?
-    /// See `Node.compareAlarms`.
+    /// The cluster-wide alarms that are open, sent to an agent whose list is older. See `Node.compareAlarms`.
     var alarms: SharedAlarms?
     var alarmVersion: Version?
-    /// See `Node.remind`.
+    /// The alarms that the recipient had raised before its agent restarted, in case the new agent has no
+    /// record of them. See `Node.remind`.
     var formerAlarms: [Problem.Key]?
 
     public init(cluster: String?, body: Body) {
@@ -55,50 +69,65 @@ public struct Envelope: Hashable, Codable, Sendable {
     }
 }
 
-/// The leader's announcement about the primary. Proxies and standbys act on fresh beacons only.
+/// The Raft leader's announcement about the primary, which it sends with every heartbeat. Proxies and
+/// standbys act on an announcement only while it is recent.
 public struct Beacon: Hashable, Codable, Sendable {
     public var term: Term
-    /// Set while the leader's own Postgres is the open primary of this epoch.
+    /// The current primary. It is set while the leader's own Postgres runs as the primary in this term, or
+    /// serves the other members of a standby cluster.
     public var primary: PrimaryRecord?
     public var position: Position?
-    /// Clients may come in: the guard is armed and nothing bars writes.
+    /// Whether clients may connect to the primary: the guard (the process that enforces the lease) allows
+    /// Postgres to run as primary, and nothing blocks writes.
     public var opened: Bool
-    /// How long open sessions may go on while new clients are held; nil when the primary is open or shut.
+    /// For how many more milliseconds existing sessions may continue while the proxies hold new clients back.
+    /// It is nil unless the primary is draining its sessions.
     public var drainMilliseconds: Int64?
-    /// Writes were seen to complete (for `status` only).
+    /// Whether writes were seen to complete on the primary. Only the status output uses this value.
     public var writable: Bool
-    /// For how long the open primary's commits have stood still; nil while they complete.
+    /// For how many milliseconds no commit has completed on a primary that accepts clients. It is nil while
+    /// commits complete.
     var stalledMilliseconds: Int64?
-    /// The timeline of the primary's last checkpoint. A rewind needs one on the primary's own timeline.
+    /// The timeline of the primary's last checkpoint. A member can be rewound only after the primary has
+    /// written a checkpoint on its own timeline.
     public var checkpointTimeline: Timeline?
-    /// The primary's slots and configuration are in place, whether or not clients may connect; nil from an
-    /// agent that does not tell the two apart.
+    /// Whether the primary's replication slots and configuration are in place, even if clients may not
+    /// connect yet. It is nil from an older agent, which reports only `opened`.
     public var isConfigured: Bool?
-    /// The members that may clone the primary now; nil from an agent that does not hand out turns.
+    /// The members that have permission to clone the primary now. It is nil from an older agent that does not
+    /// grant such permissions.
     public var copiers: [MemberID]?
-    /// The primary's logical slots; nil before they are first listed, and from an agent that does not send
-    /// them.
+    /// The primary's logical replication slots. It is nil until the primary has first listed them, and from
+    /// an agent that does not send them.
     public var slots: SlotReport?
-    /// The member that may restart its Postgres to load slot copies, or to release synced slots.
+    /// The one member that may now restart its Postgres, either to load its copies of the primary's logical
+    /// slots or to release slots that Postgres has synchronized.
     public var slotLoader: MemberID?
-    /// The standby that may restart its Postgres to become ready.
+    /// The one standby that may now restart its Postgres in order to pass its readiness checks.
     public var restarter: MemberID?
-    /// Nil while the primary does not archive WAL, and from an agent of release 0.2.
+    /// The state of WAL archiving. It is nil while the primary does not archive WAL, and from an agent of
+    /// release 0.2.
     public var archive: ArchiveNews?
-    /// Nil unless the leader follows a source.
+    /// The state of replication from the external source of a standby cluster. It is nil unless the leader
+    /// replicates from such a source.
     public var source: SourceStatus?
-    /// Nil unless a demoted cluster follows this primary.
+    /// The host of the other site's primary. It is nil unless this cluster was demoted to a standby cluster
+    /// and replicates from that primary.
     var sourcePrimary: SourceLogin.Host?
-    /// With timeoutNow after a clean stop: the final end of the old primary's WAL.
+    /// The final end of the old primary's WAL after a clean shutdown. It is sent with Raft's timeoutNow
+    /// message, which hands the leadership over.
     public var final: Position?
-    /// With the release that ends a switchover; nil from an agent of release 0.3 or older.
+    /// How long the old primary took to drain its sessions and to stop. It is sent when the leader gives up
+    /// its term in a switchover, and is nil from an agent of release 0.3 or older.
     public var closing: ClosingTimes?
-    /// The system identifier that the positions belong to; nil in a cluster that has had one only.
+    /// The Postgres system identifier to which the WAL positions in this message belong. It is nil in a
+    /// cluster that has never begun a major upgrade, and so has had only one identifier.
     public var system: UInt64?
-    /// Orders the sender's beacons. Equal beacons of one instant share a number.
+    /// A number that orders the beacons of one sender. Equal beacons that are created at the same instant
+    /// share a number.
     public var sequence: UInt64
 
-    /// Standbys may stream from the primary and clone it.
+    /// Whether standbys may stream from the primary and clone it.
     var isSource: Bool { isConfigured ?? opened }
 
     public init(term: Term, sequence: UInt64) {
@@ -109,78 +138,100 @@ public struct Beacon: Hashable, Codable, Sendable {
     }
 }
 
-/// For how long the old primary of a switchover had held clients when it released its term.
+/// How long the old primary kept clients waiting in a switchover before it gave up the Raft leadership: first
+/// to drain sessions, then to stop Postgres.
 public struct ClosingTimes: Hashable, Codable, Sendable {
     public var drainMilliseconds: Int64
     public var stopMilliseconds: Int64
 }
 
-/// What the leader knows of one member, passed on to all.
+/// The Raft leader's latest information about one member, which the leader passes on to all members.
 public struct RosterLine: Hashable, Codable, Sendable {
     public var member: MemberID
     public var report: MemberReport
-    /// The age of the report when the leader sent this line.
+    /// The age of `report` when the leader sent this entry, in milliseconds.
     public var ageMilliseconds: Int64
-    /// The highest state sequence seen of the member, so that any member can detect its rollback.
+    /// The highest sequence number that the leader has seen of the member's state file. With this number, any
+    /// member can detect that the file was rolled back.
     public var witnessed: SeenSequence?
 }
 
+/// A member's answer to a freeze request. In a failover, the Raft leader asks the members to freeze (stop
+/// receiving WAL), so that it can compare their WAL positions.
 public struct FreezeAnswer: Hashable, Codable, Sendable {
+    /// What the member knows about the end of its WAL.
     public enum Verdict: Hashable, Codable, Sendable {
-        /// The member receives and acknowledges nothing more for an older primary. Its WAL ends here.
+        /// The member no longer receives or acknowledges WAL from an earlier primary. Its WAL ends at the
+        /// given position.
         case frozen(Position)
-        /// Frozen, but the end of the WAL is not known yet: ask again.
+        /// The member has stopped receiving WAL, but does not know yet where its WAL ends. The leader must
+        /// ask again.
         case pending(String)
-        /// Frozen, and holds no data that counts.
+        /// The member receives no WAL, and has no valid data that the failover could use.
         case noData
-        /// Postgres is down and does not start: it receives nothing more, and the end of its WAL is unknown.
-        /// The member counts as frozen, but never as a holder of the data.
+        /// The member's Postgres is down and fails to start, so it receives no more WAL, and the end of its
+        /// WAL is unknown. The member counts as frozen, but never as a member that holds the data.
         case refused(String)
     }
 
     public var term: Term
     public var verdict: Verdict
     public var dataState: DataState
-    /// Nil when the member could be promoted as it stands.
+    /// The reason why the member could not be promoted in its current state. It is nil if the member could be
+    /// promoted.
     public var unpromotable: String?
     public var isLastPrimary: Bool
-    /// The greatest position that this member ever heard a primary to have.
+    /// The most advanced WAL position that the answering member has heard of from any primary since its agent
+    /// started.
     public var lastPrimary: Position?
-    /// If the WAL ends with a partial record: where that record would end.
+    /// The LSN at which the last record would end, if the member's WAL ends with an incomplete record;
+    /// otherwise nil.
     public var begunRecordEnd: LSN?
-    /// Beside `pending`, from a member that is frozen and only replays: see `PostgresReport.endInFiles`.
+    /// An upper bound for the end of the member's WAL. It accompanies the verdict `pending` when the member
+    /// has stopped receiving WAL and is still replaying. See `PostgresReport.endInFiles`.
     public var endInFiles: Position?
-    /// See `Beacon.system`.
+    /// The Postgres system identifier to which the positions in this answer belong. See `Beacon.system`.
     public var system: UInt64?
 }
 
 public struct JoinRequest: Hashable, Codable, Sendable {
     public var member: Member
-    /// The system identifier of the node's existing data. Foreign data is refused and never touched.
+    /// The Postgres system identifier of the data that the node already has, if any. If the data belongs to
+    /// another database cluster, the request is refused and the data is not touched.
     public var systemIdentifier: UInt64?
-    /// The major version of Postgres there; nil from a witness, and from an agent that does not say.
+    /// The major version of Postgres on the joining node. It is nil from a witness, and from an agent that
+    /// does not report the version.
     public var postgresMajor: Int?
-    /// Nil from an agent of release 0.2.
+    /// Whether the joining agent supports the cluster's security settings (`Security`). It is nil from an
+    /// agent of release 0.2.
     public var knowsSecurity: Bool?
-    /// Nil from an agent before release 0.4, which would promote a member of a standby cluster.
+    /// Whether the joining agent supports standby clusters. It is nil from an agent before release 0.4, which
+    /// would wrongly promote a member of a standby cluster.
     public var knowsSources: Bool?
 }
 
 public struct JoinAnswer: Hashable, Codable, Sendable {
-    /// Nil when the request is on its way into the document.
+    /// The reason why the node may not join. It is nil if the request is being committed to the cluster's
+    /// replicated state.
     public var refusal: String?
-    /// The leader's address, for a node that asked another member.
+    /// The address of the Raft leader, for a node that sent its request to another member. It is nil if the
+    /// answering member names no leader.
     public var leaderAddress: String?
     public var leaderPeerPort: Int?
 }
 
+/// The message with which a node announces itself to the other nodes that want to bootstrap a new cluster
+/// (the founders).
 public struct FounderHello: Hashable, Codable, Sendable {
     public var member: Member
     public var expected: Int
-    /// False for a node that has data or another cluster's state. Such a node does not bootstrap.
+    /// Whether the node has neither Postgres data nor the state of another cluster. A node that has either
+    /// does not take part in a bootstrap.
     public var isBlank: Bool
-    /// Nil unless it would bootstrap a standby cluster.
+    /// Whether the node would bootstrap a standby cluster, which replicates from an external source. Nil
+    /// means false.
     public var hasSource: Bool?
-    /// Nil from an agent of release 0.2.
+    /// Whether the node's agent supports the cluster's security settings (`Security`). It is nil from an
+    /// agent of release 0.2.
     public var knowsSecurity: Bool?
 }

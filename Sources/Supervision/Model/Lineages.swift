@@ -1,23 +1,26 @@
 public import Consensus
 
-/// How a position relates to the document's history (protocol: Positions; Rejoining).
+/// How a WAL position relates to the timeline history that the cluster document (the replicated cluster
+/// state) records (protocol: Positions; Rejoining).
 public enum Standing: Hashable, Sendable {
-    /// On the current lineage.
+    /// The position is on the cluster's current timeline.
     case current
-    /// On an ancestor, at or before the point where the next active lineage left it: following loses nothing.
+    /// The position is on an ancestor of the current timeline, at or before the point where the history
+    /// branched off that ancestor. A member at this position can follow the primary without losing WAL.
     case ancestor
-    /// Holds WAL that is not part of the current history.
+    /// The WAL up to the position includes records that are not part of the cluster's current history.
     case diverged
-    /// A timeline that the document does not know.
+    /// The position is on a timeline of which the cluster document has no record.
     case unknown
 }
 
-/// WAL that has diverged from the cluster's history (protocol: Rejoining).
+/// A range of a member's WAL that is not part of the cluster's timeline history, such as the WAL that a
+/// failed primary never sent to a standby (protocol: Rejoining).
 public struct Divergence: Hashable, Codable, Sendable, CustomStringConvertible {
-    /// A member saves this much of it, from the fork on.
+    /// The maximum number of bytes of diverged WAL that a member saves, counted from the fork.
     public static let keptBytes: UInt64 = 1 << 30
 
-    /// The last position that is part of the history.
+    /// The last position of the member's WAL that is still part of the cluster's history.
     public var fork: Position
     /// The end of the diverged WAL.
     public var end: Position
@@ -33,17 +36,19 @@ public struct Divergence: Hashable, Codable, Sendable, CustomStringConvertible {
     }
 }
 
+/// Queries on the cluster's timeline history. A lineage is the record of one promotion and its timeline. It
+/// is *reserved* before the promotion, and *open* once the promotion has succeeded.
 extension ClusterDocument {
     public func lineage(_ timeline: Timeline) -> Lineage? { lineages.first { $0.timeline == timeline } }
 
-    /// The lineage of the member that holds, or last held, the primary role.
+    /// The record of the timeline of the current primary, or of the last primary if there is none now.
     public var currentLineage: Lineage? { primary.flatMap { lineage($0.timeline) } }
 
-    /// Whether there is a primary whose lineage members may follow.
+    /// Whether the promotion of the recorded primary has succeeded, so that standbys may follow its timeline.
     public var hasOpenPrimary: Bool { currentLineage?.status == .open }
 
-    /// The current lineage and its ancestors, newest first. If the current one is not open, the chain begins
-    /// at its parent.
+    /// The timelines that form the cluster's history: the current timeline and its ancestors, newest first.
+    /// If the latest promotion has not been seen to succeed, the list begins with the parent of its timeline.
     public var activeLineages: [Lineage] {
         var chain: [Lineage] = []
         var next = currentLineage
@@ -55,22 +60,25 @@ extension ClusterDocument {
         return chain
     }
 
-    /// Where the history leaves the WAL of the primary of an earlier epoch; nil unless that is an ancestor.
+    /// Returns the LSN at which the cluster's history branches off the timeline that was reserved in the Raft
+    /// term `epoch`. Returns nil unless that timeline is an ancestor of the current timeline.
     public func historyEnd(of epoch: Term) -> LSN? {
         let chain = activeLineages
         return zip(chain, chain.dropFirst()).first { $1.epoch == epoch }?.0.switchLSN
     }
 
-    /// Whether `member` is on the timeline that was reserved for it and never seen to open: its promotion
-    /// began, and the outcome was lost.
+    /// Whether `position` is on a timeline that is still only reserved for `member`. This means that the
+    /// member's promotion began, but its success was never recorded.
     ///
-    /// No member is fresher: this one has the parent's WAL up to the fork, and no client wrote after that.
+    /// No other member can be more advanced, because `member` has the parent timeline's WAL up to the fork,
+    /// and no client wrote after the fork.
     public func isUnopenedTip(_ position: Position, of member: MemberID) -> Bool {
         guard let lineage = currentLineage, lineage.status == .reserved else { return false }
         return lineage.member == member && lineage.timeline == position.timeline
     }
 
-    /// Whether the WAL of `member`, which ends at `position`, is part of the history that continues.
+    /// Whether all the WAL of `member`, which ends at `position`, is part of the history that the cluster
+    /// will continue.
     func counts(_ position: Position, of member: MemberID) -> Bool {
         switch standing(of: position) {
         case .current, .ancestor: true
@@ -88,8 +96,9 @@ extension ClusterDocument {
         return position.lsn <= left ? .ancestor : .diverged
     }
 
-    /// How far the WAL that ends at `position` agrees with the history. WAL past the fork, mostly a partial
-    /// record, never counted. Nil when the document does not know the timeline.
+    /// Returns the LSN up to which WAL that ends at `position` agrees with the cluster's history. WAL after
+    /// the fork, which is usually an incomplete record, does not count. Returns nil if the document does not
+    /// know the timeline.
     func historyHeld(by position: Position) -> LSN? {
         switch standing(of: position) {
         case .current, .ancestor: position.lsn
@@ -98,10 +107,11 @@ extension ClusterDocument {
         }
     }
 
-    /// Where the WAL that ends at `position` left the active lineages; nil when it did not, or when the
-    /// document cannot trace it.
+    /// Returns the range in which WAL that ends at `position` differs from the cluster's history. Returns nil
+    /// if the WAL has not diverged, or if the document cannot trace its timeline back to the history.
     ///
-    /// - Parameter lost: promotions that the document lacks, or whose timeline numbers it uses for others.
+    /// - Parameter lost: Promotions that the document does not record, or whose timeline IDs the document
+    ///   uses for other promotions.
     public func divergence(of position: Position, knowing lost: [Lineage] = []) -> Divergence? {
         let chain = activeLineages
         var (timeline, end) = (position.timeline, position.lsn)
@@ -121,22 +131,25 @@ extension ClusterDocument {
         return nil
     }
 
-    /// Whether `left` holds more of the history than `right`. Only for positions that are not diverged.
+    /// Whether `left` is further along the cluster's history than `right`. The result is meaningful only if
+    /// neither position has diverged from that history.
     public func isFresher(_ left: Position, than right: Position) -> Bool {
         let leftEpoch = lineage(left.timeline)?.epoch ?? 0
         let rightEpoch = lineage(right.timeline)?.epoch ?? 0
         return (leftEpoch, left.lsn) > (rightEpoch, right.lsn)
     }
 
-    /// The member with the most of the history; the first among equals.
+    /// Returns the member whose position is furthest along the cluster's history, or nil if `held` is empty.
+    /// If several members are equal, the first of them wins.
     func freshest(of held: [(MemberID, Position)]) -> (member: MemberID, position: Position)? {
         guard var best = held.first else { return nil }
         for line in held where isFresher(line.1, than: best.1) { best = line }
         return (member: best.0, position: best.1)
     }
 
-    /// The furthest start of a promotion from the active timeline that never opened. The history reaches at
-    /// least this far: the chosen member held that much, though its own WAL has diverged since.
+    /// The furthest position on the current timeline at which a promotion began that was never seen to
+    /// succeed. It is nil if there was no such promotion. The cluster's history reaches at least this far,
+    /// because the chosen member held that much WAL, even though its own WAL has diverged since.
     public var furthestReservation: Position? {
         guard let active = activeLineages.first else { return nil }
         let starts = lineages.filter { $0.status != .open && $0.parent == active.timeline }
@@ -144,7 +157,8 @@ extension ClusterDocument {
         return starts.max().map { Position(timeline: active.timeline, lsn: $0) }
     }
 
-    /// Adds a lineage, and forgets the oldest beyond 128 that are not among the active chain's newest 64.
+    /// Adds the record of a promotion. If there are then more than 128 records, removes the oldest, but never
+    /// the newest 64 of `activeLineages`.
     public mutating func append(_ lineage: Lineage) {
         let kept = activeLineages.prefix(64).map(\.timeline)
         lineages.append(lineage)

@@ -1,44 +1,49 @@
 public import Consensus
 
-/// One machine of the cluster, as the document knows it.
+/// One node of the cluster, as the cluster document (the replicated cluster state) records it.
 public struct Member: Hashable, Codable, Sendable {
+    /// Whether a member runs Postgres.
     public enum Kind: String, Hashable, Codable, Sendable {
         case data = "data"
-        /// Holds no data, and votes unless it `isProxy`.
+        /// The member holds no data. It votes in elections, unless it is a proxy member (`isProxy`).
         case witness = "witness"
     }
 
-    /// Whether an operator wants the member to vote (protocol: Joining and voters).
+    /// An operator's preference for whether the member should be a voter (protocol: Joining and voters).
     public enum Ballot: String, Hashable, Codable, Sendable {
-        /// The voter policy decides.
+        /// The cluster decides by itself whether the member is a voter.
         case automatic = "automatic"
-        /// Chosen before others when the number of voters allows one more.
+        /// The member is chosen before other members when the cluster has room for another voter.
         case preferred = "preferred"
         case never = "never"
     }
 
     public var id: MemberID
     public var instance: Instance
-    /// Counts admissions under this name: a machine that lost its state comes back with the next one.
+    /// How many times a node has joined under this member's name. A node that loses its state directory joins
+    /// again with the next number.
     public var incarnation: Int
-    /// The host name or IP at which peers and clients reach the member.
+    /// The host name or IP address at which other members and clients reach the member.
     public var address: String
     public var postgresPort: Int
     public var peerPort: Int
     public var region: String
     public var kind: Kind
     public var tags: [String]
-    /// When the member joined, in seconds since 1970; for display only.
+    /// The time at which the member joined, in seconds since 1970. It is used only for display.
     public var joined: Int64
     public var ballot = Ballot.automatic
-    /// An operator removed the member. It gives up its vote and then leaves the document.
+    /// Whether an operator has requested the member's removal. The member first gives up its vote, and is
+    /// then deleted from the cluster document.
     public var isLeaving = false
-    /// How many clones of this member's data operators have requested.
+    /// How many times operators have requested that this member replace its data with a new clone.
     public var copiesAsked = 0
-    /// The fingerprint of the key in the member's certificate; nil without one. A leader of an older version
-    /// drops the field, and the member reports it again to the next leader.
+    /// The fingerprint of the key in the member's certificate, or nil if the member has no certificate. A
+    /// Raft leader of an older release drops this field, and the member then reports it again to the next
+    /// leader.
     public var keyFingerprint: String?
-    /// The failure domain within the region. An older leader drops this field too.
+    /// The member's failure domain within its region, such as a rack. It is nil if none is set. A Raft leader
+    /// of an older release drops this field.
     public var zone: String?
 
     public init(
@@ -57,55 +62,64 @@ public struct Member: Hashable, Codable, Sendable {
         self.joined = joined
     }
 
-    /// A proxy member is stored as a witness without a vote that has this tag, so release 0.3 can read it. No
-    /// operator can set the tag.
+    /// The tag that marks a proxy member, which runs only a proxy. Such a member is stored as a non-voting
+    /// witness with this tag, so that release 0.3 can decode the record. Operators cannot set this tag.
     private static let proxyTag = "proxy-only"
 
-    /// It has neither data nor a vote, and nothing waits for it.
+    /// Whether the member runs only a proxy. A proxy member has neither data nor a vote, and no cluster
+    /// operation waits for it.
     public var isProxy: Bool { kind == .witness && tags.contains(Member.proxyTag) }
-    /// The value of `node_kind`.
+    /// The member's kind as the setting `node_kind` spells it: `data`, `witness` or `proxy`.
     public var kindName: String { isProxy ? "proxy" : kind.rawValue }
 
     public mutating func becomeProxy() { (kind, ballot, tags) = (.witness, .never, tags + [Member.proxyTag]) }
 
-    /// True for witnesses, and for members tagged `nofailover` or `priority=0`.
+    /// Whether the member may never become the primary. This is true for witnesses, and for members tagged
+    /// `nofailover` or `priority=0`.
     public var neverLeads: Bool { kind == .witness || tags.contains("nofailover") || priority == 0 }
 
-    /// On an agent of release 0.3 `delay` is a mere label, which brings no `nosync` along.
+    /// Whether the member replays WAL with a delay. The tag `delay=` alone does not prove this, because an
+    /// agent of release 0.3 treats it as a mere label. An agent that implements the delay also adds the tag
+    /// `nosync`.
     var isDelayed: Bool { tags.contains("nosync") && tags.contains { $0.hasPrefix("delay=") } }
 
     public var isOfferedForClones: Bool { kind == .data && tags.contains("clonefrom") && !isDelayed }
 
-    /// The name in the tag `replicatefrom=NODE`.
+    /// The name of the member given in this member's tag `replicatefrom=NODE`. It is nil without that tag.
     var replicatesFrom: String? {
         tags.first { $0.hasPrefix("replicatefrom=") }.map { String($0.dropFirst(14)) }
     }
 
-    /// Among members with the same WAL, the highest priority leads; 1 unless tagged `priority=N`.
+    /// The member's failover priority, which is 1 unless the member is tagged `priority=N`. Among members
+    /// with the same WAL, the member with the highest priority becomes the primary.
     public var priority: Int {
         tags.lazy.filter { $0.hasPrefix("priority=") }.compactMap { Int($0.dropFirst(9)) }.first ?? 1
     }
 
-    /// Whether `other`, a record of the same instance, has the same address, ports, place, tags and key.
+    /// Whether `other`, which is another record of the same node, has the same address, ports, region, zone,
+    /// tags and key fingerprint as this record.
     public func isDescribed(by other: Member) -> Bool {
         address == other.address && postgresPort == other.postgresPort && peerPort == other.peerPort
             && region == other.region && tags == other.tags && keyFingerprint == other.keyFingerprint
             && zone == other.zone
     }
 
-    /// The `application_name` of a *valid* standby's walreceiver. Nothing else ever uses this name.
+    /// The `application_name` that the member's walreceiver uses once the member's data is *valid*, which
+    /// means complete and part of the cluster's history. No other connection ever uses this name.
     public var synchronousName: String {
         "\(Member.synchronousPrefix)\(Member.shortName(of: id)):\(incarnation)"
     }
-    /// Only synchronous names have this prefix.
+    /// The prefix of every `synchronousName`. No other `application_name` of a member has this prefix.
     public static let synchronousPrefix = "matriarch:"
-    /// The name for everything else that reads WAL on the member's behalf.
+    /// The `application_name` of every connection that reads WAL for the member and may not use
+    /// `synchronousName`, such as the walreceiver of a clone that is still catching up.
     public var joiningName: String { "matriarch-join:\(Member.shortName(of: id))" }
-    /// The physical slot that the other members keep for this one.
+    /// The name of the physical replication slot that the other members keep for this member.
     public var slotName: String { Member.slotName(for: id) }
 
-    /// Slot names allow lower-case letters, digits and underscores only, at most 63; a hash keeps names apart
-    /// that differ only in what had to be replaced.
+    /// Returns the name of the physical replication slot for the member `id`. Postgres allows only lower-case
+    /// letters, digits and underscores in a slot name, and at most 63 of them. The name ends in a hash, so
+    /// that members whose names differ only in replaced characters get different slots.
     public static func slotName(for id: MemberID) -> String {
         slotName(for: id, prefix: "matriarch_", distinctBy: id)
     }
@@ -115,8 +129,9 @@ public struct Member: Hashable, Codable, Sendable {
         return prefix + String(safe.prefix(40)) + "_" + hash(of: other)
     }
 
-    /// Postgres truncates an application_name at 63 bytes. Truncation could give two members, or two
-    /// incarnations of one member, the same name.
+    /// The maximum length, in bytes, of the member's name within an `application_name`. Postgres truncates an
+    /// `application_name` at 63 bytes, which could give two members, or two incarnations of one member, the
+    /// same name.
     static let longestShownName = 40
 
     private static func shortName(of id: MemberID) -> String {
@@ -125,7 +140,8 @@ public struct Member: Hashable, Codable, Sendable {
         return String(safe.prefix(longestShownName - 9)) + "~" + hash(of: id)
     }
 
-    /// FNV-1a: tells names apart whose beginnings are the same.
+    /// Returns the FNV-1a hash of the member's name in hexadecimal. The hash distinguishes names that are
+    /// equal after they were shortened.
     private static func hash(of id: MemberID) -> String {
         var hash: UInt32 = 2_166_136_261
         for byte in id.name.utf8 { hash = (hash ^ UInt32(byte)) &* 16_777_619 }

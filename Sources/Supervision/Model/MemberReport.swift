@@ -1,119 +1,149 @@
 public import Consensus
 
-/// A member's report of its own state.
+/// The state that a member reports about itself to the Raft leader. The leader passes the reports on to all
+/// other members.
 public struct MemberReport: Hashable, Codable, Sendable {
     public var dataState: DataState
     public var state: MemberState
     public var role: MemberRole
     public var position: Position?
     public var replayed: LSN?
-    /// See `PostgresReport.endInFiles`.
+    /// An upper bound for the end of the member's WAL, read from the files in pg_wal while replay has not
+    /// reached the end yet. See `PostgresReport.endInFiles`.
     public var endInFiles: Position?
-    /// The expected time to replay the WAL that the member holds; nil while that is unknown.
+    /// The estimated time to replay the WAL that the member holds, in milliseconds. It is nil while unknown.
     public var replayMilliseconds: Int64?
-    /// See `Node.isProgressing`.
+    /// Whether slow work, such as WAL replay or a checkpoint, is making progress on the member. Nil means
+    /// false. See `Node.isProgressing`.
     public var isProgressing: Bool?
     public var streaming: Bool
     public var frozenTerm: Term
     public var systemIdentifier: UInt64?
     public var version: String?
     public var agentVersion: String
-    /// The member does what its role is for: takes writes, streams, or votes.
+    /// Whether the member performs its role: a primary accepts writes, a standby streams WAL, and a witness
+    /// is in contact with the Raft leader.
     public var serving: Bool
-    /// Which of `Checks.Name` do not pass; nil when all do.
+    /// The names (`Checks.Name`) of the health checks that fail on the member. It is nil if all checks pass.
     public var failingChecks: [String]?
-    /// What each of those has found.
+    /// The message of each check in `failingChecks`, by the name of the check.
     var failingLines: [String: String]?
-    /// See `Node.localProblems`; nil when there are none.
+    /// The problems that the member has detected on its own node. It is nil if there are none. See
+    /// `Node.localProblems`.
     var problems: [Problem]?
-    /// The alarms about itself that the member has raised and not ended; nil when there are none.
+    /// The alarms that the member has raised about itself and not yet cleared. It is nil if there are none.
     var raised: [Problem.Key]?
-    /// A `PlannedWork`, as text: a later release may know more.
+    /// The stop or restart that an operator has requested of the member, as the raw value of a `PlannedWork`.
+    /// It is a string because a later release may add cases.
     var plannedWork: String?
-    /// While no primary is open: how long ago this member last saw writes work.
+    /// How many milliseconds ago the member last knew that the cluster accepted writes. It is nil while a
+    /// primary accepts writes.
     var unwrittenMilliseconds: Int64?
-    /// Whether this member reaches each service that all share, by the name of the check.
+    /// Whether the member can reach each external service that all members use, such as the backup
+    /// repository. The key is the name of the readiness check.
     var sharedServices: [String: Bool]?
-    /// The replay lag, as the primary measures it. The leader fills this in.
+    /// The member's replay lag in seconds, as the primary measures it. The Raft leader fills this in.
     public var lagSeconds: Double?
-    /// Why this member could not lead now; nil when it could.
+    /// The reason why the member could not become the primary now. It is nil if the member could.
     public var unfit: String?
     public var unfitCode: ReasonCode?
-    /// Why this member could not lead in a quorum mode, whatever the current mode; nil when it could.
+    /// The reason why the member could not be the primary with synchronous replication (`quorum` or
+    /// `quorum_strict`), whichever mode is set now. It is nil if the member could.
     public var unfitForQuorum: String?
-    /// What blocks this member, for operators; nil when nothing does.
+    /// A message for operators that says what the member is waiting for or what is wrong with it. It is nil
+    /// if there is nothing to report.
     public var reason: String?
     public var reasonCode: ReasonCode?
-    /// The rule that decided last; nil from an agent that does not say.
+    /// The name of the rule in the agent's decision table that made the latest decision. It is nil if the
+    /// agent does not report the rule.
     public var rule: String?
-    /// A clone is running.
+    /// Whether the member is cloning its data directory at this moment. Nil means false.
     public var copying: Bool?
-    /// The member asks for a turn to clone: its data is good, but the primary has removed the WAL it needs.
+    /// Whether the member asks the primary for permission to clone. The member's data is valid, but the
+    /// primary has removed WAL that the member needs, or the member wants a clone to regain disk space.
     public var asksToCopy: Bool?
-    /// Settings that come into force with a restart only; nil when none wait for one.
+    /// The changed Postgres settings that take effect only after a restart. It is nil if there are none.
     public var pendingRestart: [String]?
-    /// Free bytes on the file system of the WAL; nil when unknown.
+    /// The free space on the file system that holds the WAL, in bytes. It is nil if unknown.
     public var walFreeBytes: UInt64?
-    /// `DiskUse.percent` of the member's fullest disk; nil when unknown.
+    /// The usage of the member's fullest disk, in per cent (`DiskUse.percent`). It is nil if unknown.
     public var diskPercent: Int?
-    /// See `HealthReport.syncMilliseconds`.
+    /// The median duration of the latest writes to the WAL disk, in milliseconds. See
+    /// `HealthReport.syncMilliseconds`.
     public var syncMilliseconds: Int64?
-    /// See `DiskUse.holdsReplacedData`.
+    /// Whether the member still keeps the old data directory that a clone has replaced. See
+    /// `DiskUse.holdsReplacedData`.
     public var holdsReplacedData: Bool?
-    /// Logical slots of the primary that would be lost if this member led now; nil when none would.
+    /// The primary's logical replication slots that would be lost if this member were promoted now. It is nil
+    /// if no slot would be lost.
     public var unprotectedSlots: [String]?
-    /// The revision of the primary's slot list that this member has, or 0; nil from an agent of release 0.2.
+    /// The revision of the primary's list of replication slots that the member has received, or 0 if it has
+    /// received no list. It is nil from an agent of release 0.2.
     public var heardSlots: UInt64?
-    /// The member wants to restart its Postgres to load slot copies, or to release synced slots.
+    /// Whether the member asks for permission to restart its Postgres, either to load its copies of the
+    /// primary's logical slots or to release slots that Postgres has synchronized.
     public var asksToLoadSlots: Bool?
-    /// WAL replay is paused, on request or because settings are too low.
+    /// Whether WAL replay is held back on this standby, either at an operator's request or because its
+    /// settings are lower than the WAL requires.
     public var isReplayHeld: Bool?
-    /// See `PostgresReport.isReplayPaused`.
+    /// Whether an operator has paused WAL replay on the member. See `PostgresReport.isReplayPaused`.
     public var isReplayPaused: Bool?
-    /// Relation files in which this member has found damage, here or in a clone's source.
+    /// The relation files in which the member has found damaged pages, either in its own data or in the data
+    /// of the member that it tried to clone.
     public var damagedFiles: [String]?
-    /// The primary region that is set on this machine, where the cluster has another.
+    /// The primary region in the member's local configuration, if it differs from the cluster's primary
+    /// region; otherwise nil.
     public var wantedRegion: String?
-    /// The member's fault when it was last primary; nil unless a successor may inherit that fault.
+    /// The fault that the member's Postgres had when it was last the primary. It is nil unless the next
+    /// primary may inherit the fault with the data and the clients.
     public var primaryFault: PrimaryFault?
-    /// The revision of `Security` that is in force there, or 0; nil from an agent of release 0.2.
+    /// The revision of the security settings (`Security`) that is in force on the member, or 0 if none is. It
+    /// is nil from an agent of release 0.2.
     public var securityRevision: Int?
-    /// See `PostgresReport.showsOwnCertificate`.
+    /// Whether the member's Postgres presents an operator's TLS certificate instead of the built-in
+    /// certificate. See `PostgresReport.showsOwnCertificate`.
     public var showsOwnCertificate: Bool?
-    /// How far the archive is complete, by the last word of a primary.
+    /// The position up to which the WAL archive is complete, as a primary last reported it.
     public var archivedUpTo: Position?
-    /// Nil unless a major upgrade is undecided.
+    /// The member's progress in a major upgrade of Postgres. It is nil unless an upgrade has begun and is
+    /// neither finished nor rolled back.
     public var upgrade: UpgradeProgress?
-    /// Whether the running Postgres has been tried lately; nil from an agent before release 0.4.
+    /// Whether the readiness checks have recently run against the member's running Postgres. It is nil from
+    /// an agent before release 0.4.
     public var isProven: Bool?
-    /// Why the member is not ready; nil when no proof has failed.
+    /// The faults that the readiness checks have found on the member. It is nil if no check has failed.
     public var notReady: [ReadinessFault]?
-    /// What must be equal on all members; nil without data, and from an agent before release 0.6.
+    /// The properties of the data that must be equal on all members, such as the WAL segment size. It is nil
+    /// on a member without data, and from an agent before release 0.6.
     public var properties: DataProperties?
-    /// See `PostgresReport.areCollationsUnchecked`.
+    /// Whether the member's collations have failed their check, or must be checked again. See
+    /// `PostgresReport.areCollationsUnchecked`.
     public var areCollationsUnchecked: Bool?
     public var failedSources: [FailedSource]?
-    /// No replication connection of this member works, so `failedSources` says nothing of those members.
+    /// Whether none of this member's replication connections works. If so, the fault is probably local, and
+    /// `failedSources` does not count against the members that it lists.
     public var reachesNoSource: Bool?
-    /// The standby wants a turn to restart its Postgres, which would make it ready.
+    /// Whether this standby asks for permission to restart its Postgres, because a restart would make it pass
+    /// the readiness checks.
     public var asksToRestart: Bool?
-    /// The hosts in a data member's `standby_source`. Without that setting it is nil, or empty while the
-    /// leader has yet to record the former source.
+    /// The hosts in the `standby_source` setting of a data member. If the member has no such setting, the
+    /// value is nil, or an empty list while the Raft leader has yet to record the cluster's former source.
     public var sourceHosts: [SourceLogin.Host]?
 
-    /// Drops the positions unless they belong to this system identifier. Nil keeps them.
+    /// Clears the WAL positions and `streaming` if the member's data has a system identifier other than
+    /// `system`. Does nothing if `system` is nil.
     mutating func keepPositions(of system: UInt64?) {
         guard let system, system != systemIdentifier else { return }
         (position, replayed, endInFiles, archivedUpTo, streaming) = (nil, nil, nil, nil, false)
     }
 
-    /// About the size of `problems` and `failingLines` in a message.
+    /// The approximate number of bytes that `problems` and `failingLines` add to a message.
     var problemBytes: Int {
         (problems ?? []).reduce(0) { $0 + $1.cause.utf8.count + $1.remedy.utf8.count + 128 }
             + (failingChecks ?? []).reduce(0) { $0 + (failingLines?[$1]?.utf8.count ?? 0) }
     }
 
-    /// Bytes of WAL that the member has received and must replay before it can take writes.
+    /// The number of bytes of WAL that the member has received and must replay before it can accept writes.
     var unreplayed: UInt64 { (endInFiles ?? position).flatMap { replayed?.behind($0.lsn) } ?? 0 }
 
     public init(
@@ -130,6 +160,7 @@ public struct MemberReport: Hashable, Codable, Sendable {
     }
 }
 
+/// The state of a member, as the cluster's status shows it.
 public enum MemberState: String, Hashable, Codable, CaseIterable, Sendable {
     case starting = "starting"
     case cloning = "cloning"
@@ -146,7 +177,8 @@ public enum MemberRole: String, Hashable, Codable, Sendable {
     case primary = "primary"
     case replica = "replica"
     case witness = "witness"
-    /// In a status only. A proxy member reports itself as a witness, which release 0.3 can read.
+    /// A member that runs only a proxy. This role appears only in the status output. In its own report a
+    /// proxy member uses `witness`, because release 0.3 cannot decode `proxy`.
     case proxy = "proxy"
     case none = "none"
 

@@ -6,7 +6,7 @@ public struct LSN: Hashable, Comparable, Codable, Sendable, CustomStringConverti
 
     public init(_ bytes: UInt64) { self.bytes = bytes }
 
-    /// Reads the form that Postgres prints: `0/5000148`.
+    /// Parses an LSN in the form that Postgres prints, such as `0/5000148`. Returns nil for any other text.
     public init?(_ text: String) {
         let halves = text.split(separator: "/", omittingEmptySubsequences: false)
         guard halves.count == 2, let high = UInt32(halves[0], radix: 16),
@@ -18,7 +18,7 @@ public struct LSN: Hashable, Comparable, Codable, Sendable, CustomStringConverti
     public static let zero = LSN(0)
     public static func < (left: LSN, right: LSN) -> Bool { left.bytes < right.bytes }
 
-    /// How many bytes this position is behind `other`; zero when it is not.
+    /// Returns how many bytes this LSN is behind `other`, or zero if this LSN is not behind.
     public func behind(_ other: LSN) -> UInt64 { other.bytes > bytes ? other.bytes - bytes : 0 }
 
     public var description: String {
@@ -42,11 +42,12 @@ public struct LSN: Hashable, Comparable, Codable, Sendable, CustomStringConverti
     }
 }
 
-/// A Postgres timeline number. The document reserves each one once in the cluster's life.
+/// A Postgres timeline ID. Each ID is reserved in the cluster document (the replicated cluster state) before
+/// a promotion uses it, so no ID is used twice in the life of a cluster.
 public typealias Timeline = UInt32
 
-/// Where a member's WAL ends, as Postgres knows it. Order positions with `ClusterDocument.isFresher`, never
-/// by the timeline's number (protocol: Positions).
+/// The point where a member's WAL ends: a timeline and an LSN, as Postgres reports them. Compare positions
+/// with `ClusterDocument.isFresher`, never by their timeline IDs (protocol: Positions).
 public struct Position: Hashable, Codable, Sendable, CustomStringConvertible {
     public var timeline: Timeline
     public var lsn: LSN
@@ -59,30 +60,36 @@ public struct Position: Hashable, Codable, Sendable, CustomStringConvertible {
     public var description: String { "\(lsn) on timeline \(timeline)" }
 }
 
-/// One physical promotion: the WAL that one member wrote as primary.
+/// The cluster's record of one promotion and of the timeline that the promotion starts. The timeline holds
+/// the WAL that one member wrote as primary.
 public struct Lineage: Hashable, Codable, Sendable {
+    /// The outcome of the promotion, as far as the cluster knows it.
     public enum Status: String, Hashable, Codable, Sendable {
-        /// The timeline is reserved for a promotion that has not been seen to succeed.
+        /// The timeline ID is reserved for a promotion that has not yet been seen to succeed.
         case reserved = "reserved"
-        /// The promotion succeeded; members may follow.
+        /// The promotion succeeded, so standbys may follow this timeline.
         case open = "open"
-        /// The promotion failed or was overtaken. No member may ever follow this timeline.
+        /// The promotion failed, or a later promotion replaced it. No member may ever follow this timeline.
         case burnt = "burnt"
     }
 
-    /// The term of the leader that reserved the timeline. Later epochs are fresher.
+    /// The term of the Raft leader that reserved the timeline. When two positions are compared, the position
+    /// whose timeline has the later epoch counts as more advanced.
     public var epoch: Term
     public var timeline: Timeline
-    /// The timeline that this one branched from; nil for the cluster's first.
+    /// The timeline from which this timeline branched. It is nil for the cluster's first timeline.
     public var parent: Timeline?
-    /// The branch point: the parent's later WAL is not part of this lineage. Nil until the lineage is open.
+    /// The LSN at which this timeline branched from its parent. The parent's WAL after this LSN is not part
+    /// of this timeline's history. It is nil until `status` is `open`.
     public var switchLSN: LSN?
     public var member: MemberID
-    /// The member's LSN when the timeline was reserved. The history reaches at least this far.
+    /// The LSN at which the WAL of `member` ended when the timeline was reserved. The cluster's history
+    /// reaches at least this far.
     public var startLSN: LSN?
     public var status: Status
 
-    /// The member's position when the timeline was reserved.
+    /// The position on the parent timeline at which the WAL of `member` ended when this timeline was
+    /// reserved. It is nil if `parent` or `startLSN` is nil.
     var start: Position? {
         guard let parent, let startLSN else { return nil }
         return Position(timeline: parent, lsn: startLSN)

@@ -1,12 +1,13 @@
-/// Fields that a newer version has put into a document and this version does not know. They are kept and
-/// passed on. Otherwise a leader that is not upgraded yet would drop them for the whole cluster.
+/// The JSON fields that a newer release has added to the cluster document (the replicated cluster state), and
+/// that this release does not know. They are kept and encoded again. Otherwise a Raft leader that is not
+/// upgraded yet would drop them for the whole cluster.
 struct UnknownFields: Hashable, Sendable {
     private struct Field: Hashable, Sendable {
         var name: String
         var value: UnknownValue
     }
 
-    /// Sorted by name.
+    /// The unknown fields, sorted by name.
     private var fields: [Field] = []
 
     init() {}
@@ -20,7 +21,7 @@ struct UnknownFields: Hashable, Sendable {
         fields.sort { $0.name < $1.name }
     }
 
-    /// Adds the fields to the container that already holds the known ones.
+    /// Encodes the unknown fields into the same JSON object that already holds the known fields.
     func encode(to encoder: any Encoder) throws {
         if fields.isEmpty { return }
         var container = encoder.container(keyedBy: FieldName.self)
@@ -36,7 +37,7 @@ private struct FieldName: CodingKey {
     init?(intValue: Int) { return nil }
 }
 
-/// Any JSON value.
+/// A JSON value of any type, which can be decoded and encoded again without knowing its schema.
 private enum UnknownValue: Hashable, Codable, Sendable {
     case null
     case flag(Bool)
