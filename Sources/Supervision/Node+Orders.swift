@@ -21,7 +21,7 @@ extension Node {
             if hasSlotsToRelease { slots.stoppingToDrop(at: now) }
             if requests.stopOrdered() { leadership?.primary.stoppingForRestart() }
             if isHeldForUpgrade { leadership?.primary.stoppingForUpgrade() }
-        // // While Postgres is being configured, its active configuration is unknown until the order
+        // While Postgres is being configured, its active configuration is unknown until the order
         // succeeds.
         case .configure: postgres.forgetConfiguration()
         case .tendSlots(let care): beginSlotRound(care)
@@ -30,7 +30,7 @@ extension Node {
             .upgrade, .surveySource, .compareWAL:
             break
         }
-        // // A foreground order cancels any running WAL archiving job. That job reads pg_wal, whose contents
+        // A foreground order cancels any running WAL archiving job. That job reads pg_wal, whose contents
         // can change when Postgres is stopped or rewound.
         if order.kind.lane == .foreground, let round = jobs.archive { emit(.cancelOrder(round.id)) }
         emit(jobs.start(order, at: now))
@@ -97,7 +97,7 @@ extension Node {
             }
             return
         }
-        // // A stop succeeds only after `matriarch-guard` has confirmed that no Postgres process is left. The
+        // A stop succeeds only after `matriarch-guard` has confirmed that no Postgres process is left. The
         // result of the stop can arrive before the guard's own report, so Postgres is marked as dead here.
         guard var report = fence.report, report.isPostgresAlive else { return }
         report.isPostgresAlive = false

@@ -23,7 +23,7 @@ public struct Node: Sendable {
     let addressAtStart: PeerAddress?
     private let rules: [Rule]
 
-    // // State that is stored in the state file, or is being written to that file.
+    // State that is stored in the state file, or is being written to that file.
     private(set) var raft: Raft<ClusterDocument>
     /// Values derived from the committed cluster document. They are recomputed after each commit.
     private(set) var view: DocumentView
@@ -31,7 +31,7 @@ public struct Node: Sendable {
     var rollback: RollbackDetector
     var duplicates: DuplicateWatch
 
-    // // What the agent has observed of Postgres, the machine, the other members, and the guard
+    // What the agent has observed of Postgres, the machine, the other members, and the guard
     // (`matriarch-guard`, the parent process of Postgres, which stops a primary whose lease has expired).
     var fence = Fence()
     private(set) var renewals = Renewals()
@@ -43,7 +43,7 @@ public struct Node: Sendable {
     var readiness = Readiness()
     var partner = PartnerWatch()
 
-    // // The state of work in progress.
+    // The state of work in progress.
     var jobs = Jobs()
     var bootstrap: Bootstrap
     var joining: Joining
@@ -66,7 +66,7 @@ public struct Node: Sendable {
     var alarms = Alarms()
     var writeTrail = WriteTrail()
 
-    // // State that `step` itself maintains.
+    // State that `step` itself maintains.
     private(set) var now: Instant
     private(set) var effects: [NodeEffect] = []
     public private(set) var decision = Decision(rule: "start", reason: nil)
@@ -148,7 +148,7 @@ public struct Node: Sendable {
     /// Stores a measurement for the health checks. Unlike `step`, this method evaluates no rules.
     public mutating func take(_ sample: CheckSample) { health.sampled(sample) }
 
-    // // MARK: processing one event
+    // MARK: processing one event
 
     /// Applies one event, evaluates the rules, and returns the effects that the caller must carry out in
     /// order.
@@ -287,7 +287,7 @@ public struct Node: Sendable {
         slots.checkInvariants()
     }
 
-    // // MARK: Raft and its effects
+    // MARK: Raft and its effects
 
     /// Passes an event to Raft and carries out Raft's effects immediately. Event handlers call this method
     /// partway through their own work, so the position of the call within a handler matters.
@@ -350,7 +350,7 @@ public struct Node: Sendable {
         peers.elected()
         announcer.elected()
         switchover.leadershipChanged()
-        // // Run the periodic tasks now, so that a failover does not wait for their next scheduled run.
+        // Run the periodic tasks now, so that a failover does not wait for their next scheduled run.
         pulse.hurry(now)
         record(.elected, .notice, "\(me) is the Raft leader in term \(term)")
     }
@@ -382,7 +382,7 @@ public struct Node: Sendable {
         connectPeers(document)
     }
 
-    // // MARK: reports from the guard and from Postgres
+    // MARK: reports from the guard and from Postgres
 
     mutating func guardReported(_ report: GuardReport) {
         let before = fence.report
@@ -417,7 +417,7 @@ public struct Node: Sendable {
         fence.postgresIsGone()
         slots.postgresDied()
         readiness.postgresDied(at: now)
-        // // The exit is recorded only if Postgres is known to have been running. When the guard dies,
+        // The exit is recorded only if Postgres is known to have been running. When the guard dies,
         // Postgres dies too, and the restarted guard never sees Postgres alive. In that case the evidence is
         // that this leader's Postgres had been accepting clients.
         guard wasSeenAlive || leadership?.primary.openedAt != nil else { return }
@@ -434,7 +434,7 @@ public struct Node: Sendable {
         guard !isOfSuspension(report), postgres.reported(report) else { return }
         writeTrail.polled(report)
         replay.observe(report, limit: document?.maximumReplayTime)
-        // // Somebody changed a setting that the agent manages. Forgetting the applied configuration makes
+        // Somebody changed a setting that the agent manages. Forgetting the applied configuration makes
         // the rules configure Postgres again.
         if report.hasDrifted, jobs.background == nil { postgres.forgetConfiguration() }
         if let position = report.position, servesStandbyCluster { peers.primaryReached(position, at: now) }

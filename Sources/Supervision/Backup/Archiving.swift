@@ -35,7 +35,7 @@ struct Archiving: Sendable {
     var isInDoubt: Bool { isOn != false && (lastRound == nil || lastRound?.failingSince != nil) }
 
     mutating func heard(_ beacon: Beacon) {
-        // // A beacon without archive information means that archiving is off only if the primary already
+        // A beacon without archive information means that archiving is off only if the primary already
         // accepts clients. Before that, the primary's agent may not know yet whether Postgres archives.
         guard let news = beacon.archive else { return beacon.opened ? turnedOff() : () }
         (isOn, upTo, failure, lag) = (true, news.upTo ?? upTo, news.failure, news.lag)
@@ -98,7 +98,7 @@ extension Node {
     /// restarted and forgotten the last primary's report, while the other agents still remember it.
     private var archivedByAnyWord: LSN? {
         let others = archiving.lastRound == nil ? peers.reports.map(\.report.archivedUpTo) : []
-        // // If this cluster was once demoted to a standby cluster, start no earlier than its own latest
+        // If this cluster was once demoted to a standby cluster, start no earlier than its own latest
         // promotion. The other site had to archive the WAL before that point, and no member here retains that
         // WAL.
         let own = document?.sourceSince == nil ? nil : document?.activeLineages.last { $0.epoch > 0 }
@@ -133,7 +133,7 @@ extension Node {
         else { return }
         archiving.roundEnded(round, on: timeline, at: now)
         alarms.hurry()
-        // // If the cluster's repository has a backup, the gap is also reported as a separate problem until
+        // If the cluster's repository has a backup, the gap is also reported as a separate problem until
         // the next backup. This event then only needs to be a warning.
         let level: EventRecord.Level = document?.backupRecord?.newest == nil ? .alarm : .warning
         if let missing = round.missing { record(.archiveGap, level, missing) }

@@ -113,7 +113,7 @@ extension Node {
     }
 
     private mutating func startOver() {
-        // // A data directory whose clone or rewind was interrupted stays marked as unusable. Any other data
+        // A data directory whose clone or rewind was interrupted stays marked as unusable. Any other data
         // directory must be validated again.
         let isTorn = store.data.state == .cloning || store.data.state == .rewinding
         let origin = Belonging(cluster: clusterID ?? "", peers: peers.links)

@@ -68,7 +68,7 @@ final class DocumentView: Sendable {
         isDemoting = document?.demotion != nil
         hasPartner = document?.partner != nil
         thawedTerm = max(document?.primary?.epoch ?? 0, max(document?.sourceSince ?? 0, 1) - 1)
-        // // In a standby cluster, the document's `primary` names the leader that streams from the source.
+        // In a standby cluster, the document's `primary` names the leader that streams from the source.
         // Epoch 0 means that this leader has never run as a primary.
         let hasBeenPrimary = document?.source == nil || document?.primary?.epoch != 0
         isPrimaryMine = mine != nil && document?.primary?.member == me && hasBeenPrimary
@@ -111,7 +111,7 @@ extension ClusterDocument {
     ) -> ManagedConfiguration {
         let active = activeLineages.map(\.timeline)
         var newest = active.first
-        // // If a timeline is reserved for this member's unfinished promotion, Postgres may follow that
+        // If a timeline is reserved for this member's unfinished promotion, Postgres may follow that
         // timeline when it starts.
         if let lineage = currentLineage, lineage.status == .reserved, lineage.member == me {
             newest = lineage.timeline

@@ -1,4 +1,4 @@
-// // An order is an operation that the agent runs on the local Postgres, such as a start or a clone. This
+// An order is an operation that the agent runs on the local Postgres, such as a start or a clone. This
 // file has the rules that wait for a running order or for the first inspection of Postgres, the events that
 // are logged about orders, and the check of an order's retry delay.
 

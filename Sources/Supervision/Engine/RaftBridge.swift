@@ -17,7 +17,7 @@ extension Node {
         case .timeoutNow, .release:
             envelope.beacon = currentBeacon()
         case .appendAnswer, .offer:
-            // // The attached status report tells the recipient that this member is alive and where its WAL
+            // The attached status report tells the recipient that this member is alive and where its WAL
             // ends, even while the cluster has no leader.
             envelope.report = ownReport()
         case .preVote, .vote, .voteAnswer: break
@@ -58,7 +58,7 @@ extension Node {
         if let document, document.instance(of: me) == instance, !hasMoved || relocation.binding != nil {
             addresses += document.leftBehind.map(\.peerAddress)
         } else if hasMoved, raft.isForsaken, forced == nil {
-            // // Members may have swapped addresses, so no particular member is expected at any of these
+            // Members may have swapped addresses, so no particular member is expected at any of these
             // addresses.
             addresses = (addresses + claimants.map(\.peerAddress) + settings.seeds + joining.hintedPeers).map
             {

@@ -44,7 +44,7 @@ extension Node {
         case .foundingGrant(let cluster): takeGrant(cluster, from: sender)
         case .consensus(let message):
             guard accepts(sender, message), !isBarredByBinding(message, from: sender) else { return }
-            // // A vote counts only if it arrives on the connection that this candidate opened to the voter's
+            // A vote counts only if it arrives on the connection that this candidate opened to the voter's
             // address in the cluster document (`channel` is then nil). This keeps a copy of the voter's
             // machine at another address from voting.
             if case .voteAnswer = message, channel != nil { return }
@@ -59,7 +59,7 @@ extension Node {
             if isMember(sender) { takeForwarded(command, id: id, from: sender, on: channel) }
         case .commandAnswer(let id, let answer): takeAnswer(answer, id: id)
         case .news:
-            // // A peer can remind this member of the alarms that its previous agent had raised. The reminder
+            // A peer can remind this member of the alarms that its previous agent had raised. The reminder
             // is handled before the membership check, because a new machine has no committed cluster document
             // yet.
             if let keys = envelope.formerAlarms {
@@ -91,7 +91,7 @@ extension Node {
     private func accepts(_ sender: Sender, _ message: Message<ClusterDocument>) -> Bool {
         let known = raft.hard.accepted?.document
         if known?.instance(of: sender.member) == sender.instance { return true }
-        // // `matriarch quorum force` starts a new generation of terms with other voters. The member that
+        // `matriarch quorum force` starts a new generation of terms with other voters. The member that
         // started it must still hear members of the old generation, to learn whether they have a working
         // leader.
         if isMember(sender), !raft.isOfThisGeneration(message) { return true }

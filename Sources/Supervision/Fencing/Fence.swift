@@ -48,7 +48,7 @@ struct Fence: Sendable {
         return .armGuard(epoch: epoch, deadline: deadline, suspends: suspends)
     }
 
-    // // `arm`, `disarm` and `kill` are rate-limited: each returns nil if the same kind of request was sent
+    // `arm`, `disarm` and `kill` are rate-limited: each returns nil if the same kind of request was sent
     // to the guard too recently.
 
     mutating func arm(epoch: Term, until deadline: Instant, suspends: Bool, at now: Instant) -> NodeEffect? {

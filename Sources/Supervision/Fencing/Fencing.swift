@@ -1,6 +1,6 @@
 import Consensus
 
-// // Fencing makes sure that a Postgres without a valid lease cannot accept writes, which prevents a split
+// Fencing makes sure that a Postgres without a valid lease cannot accept writes, which prevents a split
 // brain. This file has the rules that permit a primary to run, and the rules that stop or kill it.
 //
 // The guard (`matriarch-guard`) is the parent process of Postgres. The agent *arms* the guard to let Postgres
@@ -220,7 +220,7 @@ extension Node {
         else {
             return nil
         }
-        // // After a renewal, the new deadline is sent to the guard immediately, but the guard's report
+        // After a renewal, the new deadline is sent to the guard immediately, but the guard's report
         // confirms it only later. The new deadline is therefore used even before it is confirmed.
         let told = epoch == raft.term ? guardDeadline : nil
         return max(guardReport.deadline, told ?? guardReport.deadline) - raft.heldTimings.timeToStop
@@ -251,7 +251,7 @@ extension Node {
     }
 
     mutating func kill(because reason: String) {
-        // // The kill request is repeated until no process is left, which may never happen. Only the first
+        // The kill request is repeated until no process is left, which may never happen. Only the first
         // request is logged as an event.
         let isFirst = fence.killingSince == nil
         guard let effect = fence.kill(because: reason, at: now) else { return }

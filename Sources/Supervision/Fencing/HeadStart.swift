@@ -11,7 +11,7 @@ extension Node {
     /// has given up its leadership or would have been killed by now.
     private var primarySilence: Duration? {
         guard view.maySuspendPrimary, let promise = raft.promise else { return nil }
-        // // After a long stall, systemd's watchdog restarts the agent, and the new agent has not heard any
+        // After a long stall, systemd's watchdog restarts the agent, and the new agent has not heard any
         // leader yet. It derives the time of the last heartbeat from the stored promise (the voter's
         // commitment not to elect another leader), which every heartbeat extends.
         let isNewAgent = raft.lastHeard == startedAt
@@ -40,7 +40,7 @@ extension Node {
     /// machine was paused.
     mutating func giveHeadStart() {
         guard let silence = primarySilence, let voters = document?.voters else { return }
-        // // The window must be long enough for the other voters' first `callOtherVoters` message to arrive.
+        // The window must be long enough for the other voters' first `callOtherVoters` message to arrive.
         // With the longest allowed heartbeat interval, that message comes after 0.55 lease durations.
         let window = raft.timings.lease.scaled(by: 0.7)
         func isHeard(_ voter: MemberID) -> Bool { report(of: voter).map { now - $0.at < window } ?? false }

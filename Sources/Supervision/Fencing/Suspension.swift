@@ -1,6 +1,6 @@
 import Consensus
 
-// // With `lease_expiry = suspend`, the guard (`matriarch-guard`, the parent process of Postgres) suspends a
+// With `lease_expiry = suspend`, the guard (`matriarch-guard`, the parent process of Postgres) suspends a
 // primary with SIGSTOP when its lease expires, instead of killing it. The primary continues if its member
 // wins a new election and no other member was promoted meanwhile (docs/internals/suspension.md).
 //

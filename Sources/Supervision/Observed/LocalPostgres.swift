@@ -47,7 +47,7 @@ struct LocalPostgres: Sendable {
     }
 
     mutating func died() {
-        // // If the stored report already shows Postgres as stopped or absent, it is kept unchanged. That
+        // If the stored report already shows Postgres as stopped or absent, it is kept unchanged. That
         // report comes from inspecting the data directory, and is more exact than the values set here.
         if var known = report, known.state != .absent, known.state != .stopped {
             known.state = .stopped

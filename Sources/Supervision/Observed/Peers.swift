@@ -1,6 +1,6 @@
 import Consensus
 
-// // This file has the queries that the rules use about the other members, the Raft leader, and the leader's
+// This file has the queries that the rules use about the other members, the Raft leader, and the leader's
 // beacon. A beacon is the announcement about the primary that the leader sends with its heartbeats.
 
 extension Node {

@@ -11,7 +11,7 @@ struct PositionTrail: Sendable {
     /// Records the primary's current LSN. At most one sample is kept per second, and none if the LSN has not
     /// changed.
     mutating func note(_ lsn: LSN, at now: Instant) {
-        // // After a failover, the new primary's LSN may be lower than the old primary's. The old samples are
+        // After a failover, the new primary's LSN may be lower than the old primary's. The old samples are
         // then discarded.
         if let last = marks.last, lsn < last.lsn { marks = [] }
         if let last = marks.last, lsn == last.lsn || now - last.at < Self.step { return }

@@ -48,7 +48,7 @@ extension Node {
     /// heard that the primary has at least as much WAL as the standby.
     var isRegionReconnecting: Bool {
         guard let run = switchover.run, let document, document.isMoving else { return false }
-        // // A promotion removes all relays, so after a promotion every standby is still connecting to the
+        // A promotion removes all relays, so after a promotion every standby is still connecting to the
         // new primary.
         let isPromoted = leadership?.promotion.promoted != nil
         guard isPromoted || document.relay(in: document.wantedRegion) != nil else { return false }

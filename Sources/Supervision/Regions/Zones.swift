@@ -1,6 +1,6 @@
 import Consensus
 
-// // This file spreads the voters and the synchronous standbys over zones, so that the cluster survives the
+// This file spreads the voters and the synchronous standbys over zones, so that the cluster survives the
 // loss of one zone. A zone is a group of members that can fail together, such as a rack (protocol: Zones).
 
 extension Member {

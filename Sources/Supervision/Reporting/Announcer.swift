@@ -37,7 +37,7 @@ struct Announcer: Sendable {
     /// quadratic in the number of members.
     private(set) var roster: [RosterLine]?
 
-    // // Each `changed` method stores the new value, and returns whether it differs from the previous value.
+    // Each `changed` method stores the new value, and returns whether it differs from the previous value.
 
     mutating func changed(route new: Route) -> Bool { Self.replace(&route, by: new) }
     mutating func changed(news new: News) -> Bool { Self.replace(&news, by: new) }

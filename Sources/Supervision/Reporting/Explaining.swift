@@ -56,7 +56,7 @@ extension Node {
         reasons.append(
             "to prevent two primaries, no other member can be promoted before the primary's lease expires")
         let report = primary.member == me ? ownReport() : report(of: primary.member)?.report
-        // // A fault that keeps clients from connecting is left out here, because `blockages` reports it.
+        // A fault that keeps clients from connecting is left out here, because `blockages` reports it.
         return reasons + (report?.notReady ?? []).filter { $0.barsClients != true }.map(\.explained)
     }
 
@@ -80,7 +80,7 @@ extension Node {
     }
 
     private func obstacles(to member: Member, _ document: ClusterDocument) -> [String] {
-        // // While there is no primary, no member can stream and the last primary may become primary again.
+        // While there is no primary, no member can stream and the last primary may become primary again.
         // So the obstacles that assume a running primary are skipped then.
         Obstacle.all.filter { openPrimary != nil || $0.scope == .always || $0.scope == .unlessNamed }
             .compactMap { $0.text(self, member, document) }
@@ -149,7 +149,7 @@ extension Node {
     private func opening(under leader: MemberID, _ document: ClusterDocument) -> Explanation.Blockage {
         let told = leader == me ? ownReport() : report(of: leader)?.report
         let rule = Rule.all.first { $0.name == told?.rule }
-        // // `Rule.primary` describes a working primary, so its text cannot explain why writes are refused.
+        // `Rule.primary` describes a working primary, so its text cannot explain why writes are refused.
         let why = rule === Rule.primary ? nil : rule?.why
         let reason = told?.reason ?? why ?? "it has reported no reason yet"
         var remedy = rule?.remedy
@@ -230,7 +230,7 @@ extension Node {
 
     private func loss(of members: [MemberID], _ document: ClusterDocument) -> Explanation.Loss {
         let outlook = outlook(without: members)
-        // // Find out whether one more loss would stop writes. Only reachable voters are tried: a majority
+        // Find out whether one more loss would stop writes. Only reachable voters are tried: a majority
         // never needs a non-voter, and an unreachable member counts as lost already.
         let next = document.voters.all.filter { !members.contains($0) && isReachable($0) }
         let fatal = next.filter { !self.outlook(without: members + [$0]).isBorne }

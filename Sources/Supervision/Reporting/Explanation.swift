@@ -106,7 +106,7 @@ public struct Explanation: Hashable, Codable, Sendable {
     }
 }
 
-// // These encoders write null for a missing value instead of omitting its key, as `StatusReport` does. A
+// These encoders write null for a missing value instead of omitting its key, as `StatusReport` does. A
 // script can then distinguish an empty value from a key that was renamed. Only `alarms` is omitted when nil.
 extension Explanation {
     public func encode(to encoder: any Encoder) throws {

@@ -34,7 +34,7 @@ extension Node {
         report.version = postgres.report?.version
         if let unfit = unfitToTakeOver { (report.unfit, report.unfitCode) = (unfit.text, unfit.code) }
         report.unfitForQuorum = settings.unfitForQuorum
-        // // A healthy member waits briefly for a write of its state file from time to time. That wait is
+        // A healthy member waits briefly for a write of its state file from time to time. That wait is
         // reported only if it lasts a second or more.
         let isBriefWrite = decision.rule == Rule.recordOnItsWay.name && now - ruleSince < .seconds(1)
         let wait = isBriefWrite && isServing ? nil : decision.reason

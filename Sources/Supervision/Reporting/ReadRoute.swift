@@ -64,7 +64,7 @@ extension Node {
             !isUnfitForReads(member.id),
             let replayed = report.replayed, replayed.behind(primary.lsn) <= maximumLag
         else { return nil }
-        // // Reject a standby whose WAL has diverged from the cluster's timeline history. On an abandoned
+        // Reject a standby whose WAL has diverged from the cluster's timeline history. On an abandoned
         // timeline, a high LSN does not mean that the data is recent.
         guard let position = report.position, position.timeline != document?.primary?.timeline else {
             return report

@@ -64,7 +64,7 @@ extension Node {
     private func synchronous(_ document: ClusterDocument) -> StatusReport.Synchronous {
         let durability = document.durability
         guard durability.isQuorum else { return .init(mode: durability.mode.rawValue, standbys: [], need: 0) }
-        // // A standby that is being added to the synchronous standbys is not shown until that change is
+        // A standby that is being added to the synchronous standbys is not shown until that change is
         // complete, because a failover could not rely on that standby yet.
         let proven = durability.target.members.filter(durability.current.members.contains)
         let standbys = proven.filter { $0 != document.primary?.member }.map(\.name)
@@ -116,14 +116,14 @@ extension Node {
         line.postgresPort = member.postgresPort
         line.serving = reachable && heard?.report.serving == true
         line.notReady = readinessFaults(of: member.id, reachable ? heard?.report : nil)
-        // // Never show two primaries: ignore an outdated claim to that role if another member is primary.
+        // Never show two primaries: ignore an outdated claim to that role if another member is primary.
         if line.role == .primary, primary != nil, primary != member.id.name { line.role = .none }
         if !reachable { line.role = .none }
         if member.isProxy { line.role = .proxy }
         line.plannedWork = plannedWork(of: member.id)
         guard let heard else { return line }
         line.found = member.id == me ? alarms.reported : heard.report.problems ?? []
-        // // Only the current leader reports on cluster-wide problems. Such problems in the report of any
+        // Only the current leader reports on cluster-wide problems. Such problems in the report of any
         // other member, for example a former primary, are out of date.
         if member.id != heardLeader { line.found.removeAll { $0.isShared } }
         line.failingLines = heard.report.failingLines ?? [:]
@@ -147,7 +147,7 @@ extension Node {
         line.pendingRestart = !line.pendingSettings.isEmpty
         if let mine = heard.report.replayed ?? heard.report.position?.lsn, let theirs = peers.lastPrimary {
             line.lagBytes = member.id.name == primary ? 0 : mine.behind(theirs.lsn)
-            // // Postgres measures the lag in seconds only for its directly connected standbys, and only
+            // Postgres measures the lag in seconds only for its directly connected standbys, and only
             // until they have replayed all WAL. Otherwise the lag is estimated from the primary's recent WAL
             // positions.
             let measured = measuredLag(of: member.id) ?? heard.report.lagSeconds

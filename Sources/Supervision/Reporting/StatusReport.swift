@@ -92,7 +92,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
         private var faults: [ReadinessFault]? = []
         private var isReady: Bool? = true
 
-        // // The following properties are only used to compute `StatusReport.problems`. They are not encoded
+        // The following properties are only used to compute `StatusReport.problems`. They are not encoded
         // in the JSON.
         public var reasonCode: ReasonCode?
         var found: [Problem] = []
@@ -219,7 +219,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
     }
 }
 
-// // These encoders write null for a missing value instead of omitting its key, because the manual promises
+// These encoders write null for a missing value instead of omitting its key, because the manual promises
 // that its keys are always present. Otherwise a script could not distinguish an unknown value from a renamed
 // key.
 extension StatusReport {

@@ -23,7 +23,7 @@ extension Node {
             return .hold(reason: StandbySource.refusal, .standbyCluster)
         }
         let route = routeByPrimary()
-        // // If `standby_source` says that another site should have the primary, this cluster starts no
+        // If `standby_source` says that another site should have the primary, this cluster starts no
         // primary. Refuse clients as a standby cluster does, so that they try the other site.
         if case .hold = route, let sourceRefusal { return .hold(reason: sourceRefusal, .standbyCluster) }
         if case .hold = route, isWaitingForUpgrade {
@@ -56,7 +56,7 @@ extension Node {
             return .hold(reason: "the primary is not accepting clients")
         }
         guard let awaited = awaitedPrimary else { return routeElsewhere() }
-        // // No beacon has arrived since the agent restarted. The proxy keeps the route that it got before
+        // No beacon has arrived since the agent restarted. The proxy keeps the route that it got before
         // the restart until that route expires, and the route is not extended.
         guard let heard = peers.beacon else { return nil }
         guard hasOpenLineage, !isWaitingForUpgrade, let target = document?.member(awaited),
@@ -64,7 +64,7 @@ extension Node {
         else {
             return routeElsewhere()
         }
-        // // The primary has not announced that it accepts clients, perhaps because its agent has restarted
+        // The primary has not announced that it accepts clients, perhaps because its agent has restarted
         // too. Keep the existing sessions for now, and make new clients wait.
         let drain = heard.beacon.drainMilliseconds
         return .stay(
@@ -95,13 +95,13 @@ extension Node {
     private func routeElsewhere() -> Route {
         guard let heard = peers.openBeacon, let primary = heard.beacon.primary, primary.member != me,
             let target = document?.member(primary.member),
-            // // Each `matriarch quorum force` starts a new generation. Never route to a primary from an
+            // Each `matriarch quorum force` starts a new generation. Never route to a primary from an
             // earlier generation, because the writes that it acknowledges would be lost.
             Generation(of: heard.beacon.term) == Generation(of: raft.term)
         else { return .hold(reason: "no primary is known") }
         let lease = raft.timings.lease
         let epoch = document?.lineage(primary.timeline)?.epoch ?? primary.epoch
-        // // A beacon from an older term is no longer valid once a newer term has a leader.
+        // A beacon from an older term is no longer valid once a newer term has a leader.
         let counts = heard.beacon.term == raft.term || raft.leader == nil
         if now < heard.at + lease, counts, peers.beacon?.beacon.opened == true {
             return .primary(

@@ -6,7 +6,7 @@ extension Node {
         switch command {
         case .switchover, .signalSwitchover, .promoteCluster: requests.willBeRepeated(request)
         case .demoteCluster:
-            // // Refuse the command while members run different releases. A leader that runs release 0.4 does
+            // Refuse the command while members run different releases. A leader that runs release 0.4 does
             // not know this command, and would never answer.
             if let mixedVersions, !view.refusesWrites { return refuse(request, mixedVersions) }
             requests.willBeRepeated(request)

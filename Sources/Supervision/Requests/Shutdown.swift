@@ -86,7 +86,7 @@ extension Node {
                 ? .wait("the agent is \(work.order.kind.activity)")
                 : .cancelOrder("the node is being stopped")
         }
-        // // The agent exits even if it cannot write its state to disk. That is safe because state is never
+        // The agent exits even if it cannot write its state to disk. That is safe because state is never
         // sent to another member before it is on disk.
         return store.ledger.isClean || store.isUnwritable
             ? .exit : .wait("the agent is saving its state in state_directory before it exits")

@@ -18,7 +18,7 @@ extension Node {
         state.hard = raft.hard
         state.data = store.data
         state.grant = bootstrap.grant
-        // // A member that was restored to an older state, such as a snapshot, keeps storing the sequence
+        // A member that was restored to an older state, such as a snapshot, keeps storing the sequence
         // number that it started with. Otherwise its writes would raise the number, and after a restart its
         // peers would no longer detect the restore.
         state.sequence = rollback.isRolledBack ? store.ledger.began : store.ledger.sequence

@@ -95,7 +95,7 @@ extension Node {
         if isAccused {
             tellRolledBack(sender, on: channel)
         } else if let life = envelope.life, isAtHome {
-            // // The sequence number is recorded only for a sender at its listed address. A copy of the
+            // The sequence number is recorded only for a sender at its listed address. A copy of the
             // machine at another address could reach a higher number, which would make the original look
             // rolled back.
             witness(
@@ -104,7 +104,7 @@ extension Node {
                     reached: life.reached))
         }
         guard isAccused || rollback.isRolledBack else { return true }
-        // // The message is dropped, but without a leader its status report is still stored. The members must
+        // The message is dropped, but without a leader its status report is still stored. The members must
         // know which others are reachable, so that `matriarch quorum force` includes them all.
         if let report = envelope.report, heardLeader == nil, isMember(sender) { hear(report, from: sender) }
         return false
