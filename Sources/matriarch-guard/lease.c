@@ -1,5 +1,5 @@
 // Who may write until when: the rules alone, without clock or process.
-#include "guard.h"
+#include "lease.h"
 
 refusal lease_arm(struct lease *lease, uint64_t epoch, int64_t deadline, int64_t now) {
     if (deadline == 0) return "forever a lease without end is not supported";

@@ -1,14 +1,22 @@
 // Set-up and the loop: one thread, which sleeps until something is asked or has ended, or a time is up.
 #define _GNU_SOURCE
+#include "clock.h"
+#include "connections.h"
 #include "guard.h"
+#include "log.h"
+#include "postgres.h"
+#include "socket.h"
+#include "suspension.h"
+#include "watchdog.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <getopt.h>
+#include <limits.h>
 #include <poll.h>
 #include <sched.h>
 #include <signal.h>
-#include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
@@ -30,27 +38,6 @@
 #define EXIT_LOCKED 75
 #define EXIT_SETTINGS 78
 
-int64_t boottime(void) {
-    struct timespec time;
-    clock_gettime(CLOCK_BOOTTIME, &time);
-    return time.tv_sec * SECOND + time.tv_nsec;
-}
-
-void say(int priority, const char *format, ...) {
-    char line[512];
-    int used = getenv("JOURNAL_STREAM") ? snprintf(line, sizeof line, "<%d>", priority) : 0;
-    used += snprintf(line + used, sizeof line - (size_t)used, "matriarch-guard: ");
-    va_list arguments;
-    va_start(arguments, format);
-    used += vsnprintf(line + used, sizeof line - (size_t)used, format, arguments);
-    va_end(arguments);
-    if (used > (int)sizeof line - 1) used = sizeof line - 1;
-    line[used] = '\n';
-    // A stuck stderr must not hold up a kill: then the line is lost.
-    struct pollfd ready = {.fd = STDERR_FILENO, .events = POLLOUT};
-    if (poll(&ready, 1, 0) == 1 && write(STDERR_FILENO, line, (size_t)used + 1) < 0) return;
-}
-
 static void fence(struct guard *guard, const char *reason) {
     char event[64];
     say(4, "fence: %s (epoch %lu)", reason, (unsigned long)guard->lease.epoch);
@@ -59,7 +46,9 @@ static void fence(struct guard *guard, const char *reason) {
     socket_event(guard, event);
 }
 
-void enforce(struct guard *guard) {
+/// Ends what is over (lease, stop, standby without its signal file). MUST run before every request is
+/// looked at.
+static void enforce(struct guard *guard) {
     struct postgres *postgres = &guard->postgres;
     int64_t now = boottime();
     bool expired = guard->lease.epoch != 0 && !guard->lease.suspended && now >= guard->lease.deadline;

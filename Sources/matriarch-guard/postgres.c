@@ -1,11 +1,20 @@
 // Starting Postgres, and ending it so that nothing of it is left.
 #define _GNU_SOURCE
-#include "guard.h"
+#include "postgres.h"
+
+#include "clock.h"
+#include "connections.h"
+#include "lease.h"
+#include "log.h"
+#include "processes.h"
+#include "watchdog.h"
 
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
@@ -184,12 +193,6 @@ static void kill_family(pid_t pid) {
     kill(pid, SIGKILL);
 }
 
-void postgres_examine(struct guard *guard) {
-    if (guard->postgres.pid == 0 || guard->postgres.ending != ENDING_KILL) return;
-    uint64_t seen = walk_descendants(process_is_doomed, INT64_MAX);
-    if (seen != 0 && seen == walk_descendants(process_is_doomed, INT64_MAX)) guard->postgres.doomed = true;
-}
-
 /// One round: our children and theirs. What is deeper becomes our child when its parent is gone (we are the
 /// subreaper), and is met in a later round.
 static void kill_round(struct guard *guard) {
@@ -237,21 +240,4 @@ void postgres_settle(struct guard *guard) {
     if (!orphaned || postgres->orphans_told || boottime() < postgres->exited_at + ORPHAN_TIME) return;
     postgres->orphans_told = true;
     socket_event(guard, "fenced reason=orphans");
-}
-
-static char *survivors_text;
-static size_t survivors_size;
-
-static void note_survivor(pid_t pid) {
-    uint64_t ticks;
-    size_t used = strlen(survivors_text);
-    char state = process_stat(pid, STAT_START_TICKS, &ticks);
-    snprintf(survivors_text + used, survivors_size - used, " %d(%c)", pid, state);
-}
-
-void postgres_survivors(char *text, size_t size) {
-    snprintf(text, size, "still there:");
-    survivors_text = text;
-    survivors_size = size;
-    each_child(getpid(), note_survivor);
 }

@@ -1,9 +1,12 @@
 // What /proc says of the guard's descendants.
 #define _GNU_SOURCE
-#include "guard.h"
+#include "processes.h"
+
+#include "clock.h"
 
 #include <fcntl.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>

@@ -1,10 +1,19 @@
 // What the agent may ask: one packet each way, in ASCII (docs/internals/guard.md, "Requests").
 #define _GNU_SOURCE
-#include "guard.h"
+#include "socket.h"
+
+#include "clock.h"
+#include "connections.h"
+#include "lease.h"
+#include "log.h"
+#include "postgres.h"
+#include "survivors.h"
+#include "suspension.h"
+#include "watchdog.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -12,56 +21,12 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#define REQUEST_LIMIT 32768
+/// Separates the arguments and variables of a `start` request.
+#define FIELD_SEPARATOR '\x1f'
 // Well within the time after which an agent takes a guard that does not answer for frozen.
 #define KILL_ANSWER_AFTER (250 * MILLISECOND)
 #define DAY_MILLISECONDS 86400000
-
-static void close_connection(struct guard *guard, struct connection *connection) {
-    close(connection->fd);
-    *connection = guard->connections[--guard->connection_count];
-}
-
-static int describe(const struct guard *guard, char *text, size_t size) {
-    const struct postgres *postgres = &guard->postgres;
-    const char *mode = guard->lease.epoch != 0 ? "primary" : postgres->pid != 0 ? "standby" : "stopped";
-    static const char *const endings[] = {"none", "stop", "kill"};
-    char exited[40] = "none";
-    if (postgres->has_exited) {
-        snprintf(exited, sizeof exited, "%d:%" PRId64, postgres->exit_code, postgres->exited_at);
-    }
-    return snprintf(text, size,
-        "mode=%s epoch=%" PRIu64 " deadline=%" PRId64 " disarmed=%" PRIu64 " postmaster=%d start=%" PRIu64
-        " exit=%s killed=%" PRId64 " ending=%s doomed=%d suspend=%" PRId64 " suspended=%d",
-        mode, guard->lease.epoch, guard->lease.deadline, guard->lease.disarmed, postgres->pid,
-        postgres->start_ticks, exited, postgres->killed_at, endings[postgres->ending], postgres->doomed,
-        suspension_end(guard), guard->lease.suspended);
-}
-
-/// False when the peer does not read: it is then cut off, and reads the state when it comes again.
-static bool send_line(struct connection *connection, const char *line, int length) {
-    return send(connection->fd, line, (size_t)length, MSG_DONTWAIT | MSG_NOSIGNAL) == length;
-}
-
-static void answer(struct guard *guard, struct connection *connection, refusal why, bool pending) {
-    char state[ANSWER_LIMIT / 2], line[ANSWER_LIMIT];
-    describe(guard, state, sizeof state);
-    int length, word = why == NULL ? 0 : (int)strcspn(why, " ");
-    if (pending) length = snprintf(line, sizeof line, "PENDING %s why=%s", state, why);
-    else if (why == NULL) length = snprintf(line, sizeof line, "OK %s", state);
-    else length = snprintf(line, sizeof line, "ERR %.*s %s why=%s", word, why, state, why + word + 1);
-    if (length >= (int)sizeof line) length = sizeof line - 1;
-    if (!send_line(connection, line, length)) close_connection(guard, connection);
-}
-
-void socket_event(struct guard *guard, const char *what) {
-    char state[ANSWER_LIMIT / 2], line[ANSWER_LIMIT];
-    describe(guard, state, sizeof state);
-    int length = snprintf(line, sizeof line, "EVENT %s %s", what, state);
-    // Backwards, because a connection that is closed is replaced by the last one.
-    for (int i = guard->connection_count - 1; i >= 0; i--) {
-        if (!send_line(&guard->connections[i], line, length)) close_connection(guard, &guard->connections[i]);
-    }
-}
 
 void socket_answer_kills(struct guard *guard) {
     for (int i = guard->connection_count - 1; i >= 0; i--) {

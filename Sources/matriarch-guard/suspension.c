@@ -1,6 +1,12 @@
 // Stopping all processes of a primary at the deadline, and waking them (docs/internals/suspension.md).
 #define _GNU_SOURCE
-#include "guard.h"
+#include "suspension.h"
+
+#include "clock.h"
+#include "connections.h"
+#include "lease.h"
+#include "log.h"
+#include "processes.h"
 
 #include <signal.h>
 #include <stdlib.h>
@@ -29,13 +35,6 @@ static bool note_sleeper(pid_t pid) {
     }
     sleepers.pids[sleepers.count++] = pid;
     return true;
-}
-
-int64_t suspension_end(const struct guard *guard) {
-    const struct postgres *postgres = &guard->postgres;
-    bool runs = postgres->pid != 0 && !postgres->reaped && postgres->ending == ENDING_NONE;
-    bool allowed = guard->lease.suspend_time != 0 && guard->options.watchdog == NULL;
-    return runs && allowed ? guard->lease.deadline + guard->lease.suspend_time : 0;
 }
 
 bool suspension_begin(struct guard *guard) {

@@ -1,12 +1,17 @@
 // The watchdog device resets the machine if this process stops while Postgres may write
 // (docs/internals/guard.md, "The watchdog").
 #define _GNU_SOURCE
-#include "guard.h"
+#include "watchdog.h"
+
+#include "clock.h"
+#include "log.h"
+#include "survivors.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/major.h>
 #include <linux/watchdog.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/ioctl.h>
 #include <sys/stat.h>

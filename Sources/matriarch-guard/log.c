@@ -1,0 +1,24 @@
+// The log.
+#define _GNU_SOURCE
+#include "log.h"
+
+#include <poll.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+void say(int priority, const char *format, ...) {
+    char line[512];
+    int used = getenv("JOURNAL_STREAM") ? snprintf(line, sizeof line, "<%d>", priority) : 0;
+    used += snprintf(line + used, sizeof line - (size_t)used, "matriarch-guard: ");
+    va_list arguments;
+    va_start(arguments, format);
+    used += vsnprintf(line + used, sizeof line - (size_t)used, format, arguments);
+    va_end(arguments);
+    if (used > (int)sizeof line - 1) used = sizeof line - 1;
+    line[used] = '\n';
+    // A stuck stderr must not hold up a kill: then the line is lost.
+    struct pollfd ready = {.fd = STDERR_FILENO, .events = POLLOUT};
+    if (poll(&ready, 1, 0) == 1 && write(STDERR_FILENO, line, (size_t)used + 1) < 0) return;
+}
