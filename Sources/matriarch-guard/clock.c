@@ -1,4 +1,4 @@
-// The clock.
+// Reads the clock against which the guard checks all of its deadlines.
 #define _GNU_SOURCE
 #include "clock.h"
 

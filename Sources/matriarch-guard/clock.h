@@ -1,4 +1,4 @@
-// The interface of clock.c.
+// The guard's clock, and the units of its times, which are all counted in nanoseconds.
 #pragma once
 
 #include <stdint.h>
@@ -6,4 +6,6 @@
 #define MILLISECOND INT64_C(1000000)
 #define SECOND (1000 * MILLISECOND)
 
+/// Returns the nanoseconds since boot, from CLOCK_BOOTTIME. This clock cannot be set, and it keeps counting
+/// while the machine is suspended.
 int64_t boottime(void);

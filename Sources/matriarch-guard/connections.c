@@ -1,4 +1,5 @@
-// What the guard sends to its clients.
+// Sends answers and events to the clients of the guard's socket. Their format is described in
+// docs/internals/guard.md, "Requests".
 #define _GNU_SOURCE
 #include "connections.h"
 
@@ -13,6 +14,7 @@ void close_connection(struct guard *guard, struct connection *connection) {
     *connection = guard->connections[--guard->connection_count];
 }
 
+/// Writes the guard's state into `text`, as the NAME=VALUE pairs that every answer and event includes.
 static int describe(const struct guard *guard, char *text, size_t size) {
     const struct postgres *postgres = &guard->postgres;
     const char *mode = guard->lease.epoch != 0 ? "primary" : postgres->pid != 0 ? "standby" : "stopped";
@@ -29,7 +31,8 @@ static int describe(const struct guard *guard, char *text, size_t size) {
         suspension_end(guard), guard->lease.suspended);
 }
 
-/// False when the peer does not read: it is then cut off, and reads the state when it comes again.
+/// Sends one packet without blocking. Returns false if that fails, for example because the client has stopped
+/// reading. The caller then closes the connection, and the client gets the current state when it reconnects.
 static bool send_line(struct connection *connection, const char *line, int length) {
     return send(connection->fd, line, (size_t)length, MSG_DONTWAIT | MSG_NOSIGNAL) == length;
 }
@@ -49,7 +52,7 @@ void socket_event(struct guard *guard, const char *what) {
     char state[ANSWER_LIMIT / 2], line[ANSWER_LIMIT];
     describe(guard, state, sizeof state);
     int length = snprintf(line, sizeof line, "EVENT %s %s", what, state);
-    // Backwards, because a connection that is closed is replaced by the last one.
+    // The loop runs backwards, because closing a connection moves the last entry of the array into its place.
     for (int i = guard->connection_count - 1; i >= 0; i--) {
         if (!send_line(&guard->connections[i], line, length)) close_connection(guard, &guard->connections[i]);
     }

@@ -1,4 +1,4 @@
-// What follows from the guard's state alone.
+// Values that are computed from the guard's state alone, and that several of its files need.
 #include "guard.h"
 
 int64_t suspension_end(const struct guard *guard) {

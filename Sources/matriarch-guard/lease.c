@@ -1,4 +1,5 @@
-// Who may write until when: the rules alone, without clock or process.
+// The rules of the lease, which permits Postgres to run as a primary until a deadline. Each such permission
+// has a number, its "epoch". This file only changes `struct lease`: it reads no clock and signals no process.
 #include "lease.h"
 
 refusal lease_arm(struct lease *lease, uint64_t epoch, int64_t deadline, int64_t now) {

@@ -1,4 +1,4 @@
-// The log.
+// Writes the guard's log lines to stderr. Under systemd's journal each line begins with its syslog priority.
 #define _GNU_SOURCE
 #include "log.h"
 
@@ -18,7 +18,8 @@ void say(int priority, const char *format, ...) {
     va_end(arguments);
     if (used > (int)sizeof line - 1) used = sizeof line - 1;
     line[used] = '\n';
-    // A stuck stderr must not hold up a kill: then the line is lost.
+    // The line is dropped if stderr is not ready, because a blocked write would keep the guard from killing
+    // Postgres on time.
     struct pollfd ready = {.fd = STDERR_FILENO, .events = POLLOUT};
     if (poll(&ready, 1, 0) == 1 && write(STDERR_FILENO, line, (size_t)used + 1) < 0) return;
 }

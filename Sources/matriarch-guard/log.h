@@ -1,5 +1,6 @@
-// The interface of log.c.
+// The guard's log, which goes to stderr.
 #pragma once
 
-/// Writes one line to stderr if that does not block. `priority` is syslog's.
+/// Writes one line to stderr, or drops the line if the write would block. `priority` is a syslog priority: 3
+/// is an error, 4 a warning, 5 a notice and 6 information.
 void say(int priority, const char *format, ...) __attribute__((format(printf, 2, 3)));

@@ -1,4 +1,8 @@
-// Set-up and the loop: one thread, which sleeps until something is asked or has ended, or a time is up.
+// The guard's start-up and main loop. The guard is the parent process of the postmaster, and kills or
+// suspends Postgres when its lease, the permission to run as a primary, expires (docs/internals/guard.md).
+//
+// The guard has one thread, which sleeps until a request or a signal arrives, standby.signal changes, or a
+// timer expires.
 #define _GNU_SOURCE
 #include "clock.h"
 #include "connections.h"
@@ -29,15 +33,20 @@
 #include <unistd.h>
 
 #define REALTIME_PRIORITY 20
+/// How often the guard checks that standby.signal still exists, while Postgres runs without a lease.
 #define STANDBY_POLL (200 * MILLISECOND)
+/// The pause between two rounds of SIGKILL to the remaining Postgres processes.
 #define KILL_ROUND_PAUSE (2 * MILLISECOND)
-// What no signal has ended in a second sits in the kernel, for as long as its disk hangs.
+/// After this many rounds of SIGKILL, which take about a second, the guard uses the longer pause below. A
+/// process that has survived that long is blocked in the kernel, and stays there for as long as its disk
+/// hangs.
 #define QUICK_KILL_ROUNDS 500
 #define SLOW_KILL_ROUND_PAUSE (50 * MILLISECOND)
 #define EXIT_USAGE 64
 #define EXIT_LOCKED 75
 #define EXIT_SETTINGS 78
 
+/// Begins to kill Postgres, and reports `reason` in the log and to the guard's clients.
 static void fence(struct guard *guard, const char *reason) {
     char event[64];
     say(4, "fence: %s (epoch %lu)", reason, (unsigned long)guard->lease.epoch);
@@ -46,8 +55,11 @@ static void fence(struct guard *guard, const char *reason) {
     socket_event(guard, event);
 }
 
-/// Ends what is over (lease, stop, standby without its signal file). MUST run before every request is
-/// looked at.
+/// Kills or suspends Postgres if it may no longer run: its lease has expired, its shutdown takes too long, it
+/// has neither a lease nor standby.signal, or the watchdog device is about to reset the machine. Also
+/// continues a suspension or a kill that is in progress.
+///
+/// This function MUST run before each request is read, so that a late renewal cannot extend an expired lease.
 static void enforce(struct guard *guard) {
     struct postgres *postgres = &guard->postgres;
     int64_t now = boottime();
@@ -86,11 +98,14 @@ static void set_timer(struct guard *guard) {
     timerfd_settime(guard->timer, TFD_TIMER_ABSTIME, &setting, NULL);
 }
 
+/// Reads and discards everything that is waiting on the non-blocking descriptor `fd`.
 static void drain(int fd) {
     char events[4096];
     while (read(fd, events, sizeof events) > 0) {}
 }
 
+/// Handles the pending signals. SIGTERM and SIGINT begin a fast shutdown of Postgres, after which the guard
+/// exits. If a stopped child has been continued, the next check of a suspended Postgres is due at once.
 static void take_signals(struct guard *guard) {
     struct signalfd_siginfo info;
     while (read(guard->signals, &info, sizeof info) == sizeof info) {
@@ -104,6 +119,8 @@ static void take_signals(struct guard *guard) {
     }
 }
 
+/// Runs one iteration of the main loop: waits for events, and handles them. If `busy` is true, the caller has
+/// more work to do, and this function does not wait.
 static void turn(struct guard *guard, bool busy) {
     struct pollfd ready[4 + CONNECTION_LIMIT] = {
         {guard->timer, POLLIN, 0}, {guard->signals, POLLIN, 0}, {guard->inotify, POLLIN, 0},
@@ -111,7 +128,8 @@ static void turn(struct guard *guard, bool busy) {
     int count = guard->connection_count;
     for (int i = 0; i < count; i++) {
         const struct connection *connection = &guard->connections[i];
-        // Answers come in order: while a kill waits for its proof, nothing further is read.
+        // Answers must be sent in the order of the requests. So nothing is read from a connection whose
+        // `kill` request is still waiting for its answer.
         ready[4 + i] = (struct pollfd){connection->fd, connection->kill_answer_by == 0 ? POLLIN : 0, 0};
     }
     if (poll(ready, (nfds_t)(4 + count), busy ? 0 : -1) < 0) return;
@@ -122,7 +140,8 @@ static void turn(struct guard *guard, bool busy) {
     for (int i = count - 1; i >= 0; i--) {
         if (ready[4 + i].revents == 0) continue;
         enforce(guard);
-        // Looked up again: enforcing may have closed some.
+        // The connection is found again by its descriptor, because `enforce` may have closed connections and
+        // moved others within the array.
         for (int j = 0; j < guard->connection_count; j++) {
             if (guard->connections[j].fd != ready[4 + i].fd) continue;
             socket_receive(guard, &guard->connections[j]);
@@ -132,7 +151,9 @@ static void turn(struct guard *guard, bool busy) {
     if (ready[3].revents != 0) socket_accept(guard);
 }
 
-/// Asks for what makes the guard dependable; all but being the subreaper may be refused to an ordinary user.
+/// Makes the guard a subreaper, so that orphaned Postgres processes become its children, and exits if that
+/// fails or if /proc does not list children. Also asks for locked memory, real-time scheduling and protection
+/// from the OOM killer. An ordinary user may be denied these three, and the guard then runs without them.
 static void harden(void) {
     if (prctl(PR_SET_CHILD_SUBREAPER, 1) != 0) say(3, "subreaper: %s", strerror(errno)), exit(1);
     if (access("/proc/thread-self/children", R_OK) != 0) say(3, "/proc does not list children"), exit(1);
@@ -148,6 +169,8 @@ static void harden(void) {
         words[spared]);
 }
 
+/// Takes the lock that keeps a second guard out of the runtime directory, tests the watchdog device, and
+/// opens the descriptors that the main loop polls. Exits on any failure.
 static void set_up(struct guard *guard) {
     char lock[PATH_MAX];
     snprintf(lock, sizeof lock, "%s/guard.lock", guard->options.runtime_directory);

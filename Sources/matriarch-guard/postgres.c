@@ -1,4 +1,5 @@
-// Starting Postgres, and ending it so that nothing of it is left.
+// Starts Postgres as a child of the guard, and shuts it down or kills it so that none of its processes is
+// left.
 #define _GNU_SOURCE
 #include "postgres.h"
 
@@ -24,7 +25,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-/// The processes of a small Postgres are gone within this time.
+/// How long processes may outlive the postmaster before the guard reports them to the agent (matriarchd). The
+/// processes of a small server are gone within this time.
 #define ORPHAN_TIME (100 * MILLISECOND)
 
 static void data_path(const struct guard *guard, const char *name, char path[static PATH_MAX]) {
@@ -41,12 +43,14 @@ bool standby_signal_exists(const struct guard *guard) { return data_file_exists(
 
 bool postgres_is_standby(const struct guard *guard) {
     struct stat status;
-    // Promotion unlinks the file before the first write; one made anew since then has another inode.
+    // A promotion unlinks standby.signal before the first write. Somebody may have created the file again
+    // since, so the guard also checks that the file which it opened at the start is still linked.
     return guard->postgres.as_standby && standby_signal_exists(guard) && !data_file_exists(guard, "promote")
         && fstat(guard->postgres.signal_fd, &status) == 0 && status.st_nlink > 0;
 }
 
-/// The pid of a Postgres in our data directory that is not ours; 0 when there is none.
+/// Returns the PID of a Postgres process whose working directory is the data directory, or 0 if there is
+/// none. The guard calls this before it starts Postgres, so somebody else has started any such process.
 static pid_t find_foreign(const struct guard *guard) {
     struct stat data, working;
     if (stat(guard->options.data_directory, &data) != 0) return 0;
@@ -70,7 +74,9 @@ static pid_t find_foreign(const struct guard *guard) {
     return found;
 }
 
-/// Locks the data directory itself, as everybody does who changes it.
+/// Takes a flock on the data directory itself, as every part of Matriarch does that changes the directory.
+/// Refuses if another process holds the lock, or if a Postgres that this guard did not start runs in the
+/// directory.
 static refusal lock_data_directory(struct guard *guard) {
     static char foreign[64];
     int fd = open(guard->options.data_directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -87,8 +93,9 @@ static refusal lock_data_directory(struct guard *guard) {
     return why;
 }
 
-/// With nobody at work here an old postmaster.pid is a leftover. Postgres would take whoever has its number now for a
-/// postmaster, and not start.
+/// Removes postmaster.pid if its PID belongs to a running process. The caller has checked that no Postgres
+/// runs in the data directory, so the file is stale and the PID has been reused. Postgres would mistake that
+/// process for a postmaster, and refuse to start.
 static void forget_old_number(const struct guard *guard) {
     char path[PATH_MAX], text[32] = "";
     data_path(guard, "postmaster.pid", path);
@@ -101,7 +108,8 @@ static void forget_old_number(const struct guard *guard) {
     say(5, "removed an old postmaster.pid: its number %d is another process's now", pid);
 }
 
-/// Runs in the child. Postgres gets normal signals and standing before the OOM killer, and dies with us.
+/// Executes Postgres in the child after the fork, and never returns. Postgres gets default signal handling
+/// and the normal OOM score, and the kernel kills the postmaster if the guard dies.
 static void become_postgres(const struct guard *guard, pid_t parent, char **fields, int count) {
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (getppid() != parent) _exit(127);
@@ -120,10 +128,12 @@ static void become_postgres(const struct guard *guard, pid_t parent, char **fiel
         else arguments[used++] = fields[i] + 1;
     }
     arguments[used] = NULL;
-    // With PG_OOM_ADJUST_FILE the postmaster keeps our protection and its children give it up themselves.
+    // If PG_OOM_ADJUST_FILE is set, the postmaster keeps the guard's protection from the OOM killer, and its
+    // children reset their own scores. Otherwise the protection is dropped here.
     int adjust = getenv("PG_OOM_ADJUST_FILE") ? -1 : open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
     if (adjust >= 0 && write(adjust, "0", 1) != 1) say(4, "oom_score_adj of Postgres: %s", strerror(errno));
-    // The agent asks for a file of its own when it wants to read why Postgres does not start.
+    // The agent (matriarchd) sets MATRIARCH_START_LOG to get the output of one start in a separate file, from
+    // which it reads why Postgres does not start.
     const char *log_file = getenv("MATRIARCH_START_LOG");
     if (log_file == NULL) log_file = guard->options.log_file;
     if (log_file != NULL) {
@@ -174,13 +184,14 @@ refusal postgres_start(struct guard *guard, bool standby, char **fields, int cou
 void postgres_stop(struct guard *guard, int signal_number, int64_t bound) {
     struct postgres *postgres = &guard->postgres;
     if (postgres->pid == 0 || postgres->ending == ENDING_KILL) return;
-    // Woken for a clean stop, it would run the statements that have queued up.
+    // A suspended Postgres is killed instead. If it were resumed for a clean shutdown, it would run the
+    // statements that clients have sent meanwhile, although its lease has expired.
     if (guard->lease.suspended) {
         postgres_kill(guard);
         return;
     }
     int64_t stop_at = boottime() + bound;
-    // A second stop may shorten the first, never prolong it.
+    // A second stop request may bring the time of the kill forward, but never postpones it.
     if (postgres->ending == ENDING_NONE || stop_at < postgres->stop_at) postgres->stop_at = stop_at;
     postgres->ending = ENDING_STOP;
     if (!postgres->reaped) kill(postgres->pid, signal_number);
@@ -193,10 +204,11 @@ static void kill_family(pid_t pid) {
     kill(pid, SIGKILL);
 }
 
-/// One round: our children and theirs. What is deeper becomes our child when its parent is gone (we are the
-/// subreaper), and is met in a later round.
+/// Sends SIGKILL to the guard's children and grandchildren. The guard is a subreaper, so a deeper descendant
+/// becomes its child when that descendant's parent dies, and a later call kills it.
 static void kill_round(struct guard *guard) {
-    // A stopped postmaster starts no further children and reaps none, so that their numbers stay theirs.
+    // The postmaster is stopped first, so that it can neither fork nor reap children. The PIDs of its
+    // children then cannot be reused, and SIGKILL cannot reach an unrelated process.
     if (!guard->postgres.reaped) kill(guard->postgres.pid, SIGSTOP);
     each_child(getpid(), kill_family);
     guard->postgres.kill_rounds++;
@@ -209,6 +221,7 @@ void postgres_kill(struct guard *guard) {
     kill_round(guard);
 }
 
+/// Records that no Postgres process is left, unlocks the data directory, and notifies the guard's clients.
 static void proven_dead(struct guard *guard) {
     struct postgres *postgres = &guard->postgres;
     bool killed = postgres->ending == ENDING_KILL;
@@ -234,7 +247,8 @@ void postgres_settle(struct guard *guard) {
     }
     if (postgres->pid == 0) return;
     if (postgres->reaped && pid < 0 && errno == ECHILD) proven_dead(guard);
-    // A postmaster that ended by itself may leave backends behind that go on committing.
+    // Processes are also killed after the postmaster has exited by itself, because backends that it leaves
+    // behind could continue to commit.
     else if (postgres->reaped || postgres->ending == ENDING_KILL) kill_round(guard);
     bool orphaned = postgres->pid != 0 && postgres->reaped && postgres->ending == ENDING_NONE;
     if (!orphaned || postgres->orphans_told || boottime() < postgres->exited_at + ORPHAN_TIME) return;

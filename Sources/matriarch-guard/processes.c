@@ -1,4 +1,4 @@
-// What /proc says of the guard's descendants.
+// Reads the state of the guard's descendants, which are the Postgres processes, from /proc.
 #define _GNU_SOURCE
 #include "processes.h"
 
@@ -11,11 +11,12 @@
 #include <string.h>
 #include <unistd.h>
 
+/// The most generations of descendants that a scan follows. A scan that finds more of them fails.
 #define DEEPEST_DESCENDANT 8
-/// The kernel's flag for a thread that has begun to exit.
+/// The bit in the flags of /proc/PID/stat that the kernel sets when a thread has begun to exit.
 #define PF_EXITING 0x4
 
-/// Reads the beginning of /proc/PID/`name` as a string. False when the process is gone.
+/// Reads the beginning of /proc/PID/`name` into `text`, as a string. Returns false if the process is gone.
 static bool read_process_file(pid_t pid, const char *name, char *text, size_t size) {
     char path[64];
     snprintf(path, sizeof path, "/proc/%d/%s", pid, name);
@@ -30,7 +31,8 @@ char process_stat(pid_t pid, enum stat_field wanted, uint64_t *value) {
     char text[1024], state = '?';
     *value = 0;
     if (!read_process_file(pid, "stat", text, sizeof text)) return state;
-    // The command in the second field may hold anything; it ends at the last parenthesis.
+    // The second field is the command name in parentheses. The name may itself contain spaces and
+    // parentheses, so the other fields are counted from the last closing parenthesis.
     char *rest = strrchr(text, ')');
     if (rest == NULL || rest[1] == 0) return state;
     state = rest[2];
@@ -58,12 +60,14 @@ void each_child(pid_t parent, void (*act)(pid_t child)) {
     close(fd);
 }
 
-/// Whether the process has that signal pending, or its only thread exits.
-/// The kernel drops signals to a process that exits, as hundreds of backends do for seconds.
+/// Whether the process has `signal_number` pending, or its only thread is exiting. The second case is needed
+/// because the kernel discards signals to an exiting process, and hundreds of backends can take seconds to
+/// exit.
 static bool exits_or_has(pid_t pid, int signal_number) {
     char text[4096];
     uint64_t flags;
-    // Before the threads are counted: one that exits starts no other.
+    // The flags must be read before the number of threads. A thread that is already exiting cannot start
+    // another thread, so a count of 1 that is read afterwards stays true.
     process_stat(pid, STAT_FLAGS, &flags);
     if (!read_process_file(pid, "status", text, sizeof text)) return false;
     const char *pending = strstr(text, "\nShdPnd:");
@@ -79,10 +83,13 @@ bool process_is_stopped(pid_t pid) {
 }
 
 bool process_is_halted(pid_t pid) {
-    // It may take the signal between the first two readings.
+    // The process may handle SIGSTOP between the first two checks, and then both are false. The third check
+    // covers that case.
     return process_is_stopped(pid) || exits_or_has(pid, SIGSTOP) || process_is_stopped(pid);
 }
 
+/// The state of the running `walk_descendants`. It is global because `each_child` passes its callback only a
+/// PID.
 static struct walk { bool (*holds)(pid_t); int64_t until; uint64_t digest; int depth; bool failed; } walk;
 
 static void visit(pid_t pid) {

@@ -1,4 +1,8 @@
-// What the agent may ask: one packet each way, in ASCII (docs/internals/guard.md, "Requests").
+// Receives, parses and carries out the requests of the agent (matriarchd). Each request and each answer is
+// one ASCII packet on a Unix socket (docs/internals/guard.md, "Requests").
+//
+// The agent "arms" an "epoch": it grants a numbered permission for Postgres to run as a primary until a
+// deadline.
 #define _GNU_SOURCE
 #include "socket.h"
 
@@ -21,10 +25,12 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+/// The size of the longest request, in bytes.
 #define REQUEST_LIMIT 32768
-/// Separates the arguments and variables of a `start` request.
+/// The byte that precedes each command-line argument and environment variable in a `start` request.
 #define FIELD_SEPARATOR '\x1f'
-// Well within the time after which an agent takes a guard that does not answer for frozen.
+/// How long the answer to `kill` waits for all Postgres processes to exit. This time is much shorter than the
+/// time after which the agent considers a silent guard to be hung.
 #define KILL_ANSWER_AFTER (250 * MILLISECOND)
 #define DAY_MILLISECONDS 86400000
 
@@ -42,6 +48,8 @@ void socket_answer_kills(struct guard *guard) {
     }
 }
 
+/// Parses the next word at `cursor` as a number from 0 to INT64_MAX. Returns false if the word is missing or
+/// invalid.
 static bool next_number(char **cursor, uint64_t *number) {
     char *word = strsep(cursor, " "), *end;
     if (word == NULL || *word < '0' || *word > '9') return false;
@@ -50,6 +58,8 @@ static bool next_number(char **cursor, uint64_t *number) {
     return errno == 0 && *end == 0 && *number <= INT64_MAX;
 }
 
+/// Parses the next word at `cursor` as a duration in milliseconds of at most a day, and stores it in
+/// nanoseconds. Returns false if the word is missing or invalid.
 static bool next_time(char **cursor, int64_t *time) {
     uint64_t milliseconds;
     if (!next_number(cursor, &milliseconds) || milliseconds > DAY_MILLISECONDS) return false;
@@ -57,6 +67,9 @@ static bool next_time(char **cursor, int64_t *time) {
     return true;
 }
 
+/// Handles `disarm`, which withdraws the permission to run as a primary without killing Postgres. The request
+/// is refused unless Postgres is gone or is certainly a standby, because a primary would keep accepting
+/// writes.
 static refusal disarm(struct guard *guard, uint64_t epoch) {
     if (guard->lease.epoch == 0 && epoch <= guard->lease.disarmed) return NULL;
     if (epoch != guard->lease.epoch) return "stale another epoch is armed, or none";
@@ -67,7 +80,8 @@ static refusal disarm(struct guard *guard, uint64_t epoch) {
     return NULL;
 }
 
-/// `start standby|primary` and its fields.
+/// Handles `start standby` and `start primary`. The arguments and environment variables for Postgres follow
+/// in `rest`.
 static refusal start(struct guard *guard, char *rest) {
     static char *fields[REQUEST_LIMIT / 4];
     const char separator[] = {FIELD_SEPARATOR, 0};
@@ -84,12 +98,15 @@ static refusal start(struct guard *guard, char *rest) {
     return postgres_start(guard, standby, fields, count);
 }
 
+/// Handles `hello`, in which an agent sends its start time as `session`. Only the agent that started last is
+/// obeyed, so that a hung agent cannot interfere after it has been replaced.
 static refusal hello(struct guard *guard, struct connection *connection, uint64_t session) {
     if (session < guard->newest_session) return "superseded a newer agent has taken over";
     guard->newest_session = connection->session = session;
     return NULL;
 }
 
+/// Handles `stop fast MS` and `stop immediate MS`. Postgres is killed if it still runs after MS milliseconds.
 static refusal stop(struct guard *guard, char *rest) {
     char *how = strsep(&rest, " ");
     int64_t bound;
@@ -100,6 +117,8 @@ static refusal stop(struct guard *guard, char *rest) {
     return NULL;
 }
 
+/// Handles `arm` on `lease`, which is the caller's copy of the guard's lease. If Postgres is running, this
+/// also starts the watchdog device.
 static refusal arm(struct guard *guard, struct lease *lease, uint64_t epoch, int64_t deadline) {
     if (guard->terminating) return "terminating the guard is about to end";
     if (guard->postgres.ending == ENDING_KILL) return "killing Postgres is being killed";
@@ -107,7 +126,8 @@ static refusal arm(struct guard *guard, struct lease *lease, uint64_t epoch, int
     return why == NULL && guard->postgres.pid != 0 ? watchdog_open(guard, lease->deadline) : why;
 }
 
-/// Commands other than `state` and `hello`, which anybody of our user may send.
+/// Handles `start`, `stop`, `disarm`, `arm` and `renew`. The caller has checked that the request comes from
+/// the newest agent. Only `state` and `hello` are open to every client of the socket.
 static refusal command(struct guard *guard, const char *word, char *rest) {
     uint64_t epoch, deadline;
     if (strcmp(word, "start") == 0) return start(guard, rest);
@@ -172,7 +192,8 @@ void socket_accept(struct guard *guard) {
         return;
     }
     if (guard->connection_count == CONNECTION_LIMIT) {
-        // Agents that hang keep their connections; the oldest one must not keep the newest out.
+        // Hung agents keep their connections open, and must not lock out a new agent. So the connection with
+        // the lowest session is closed: a client that has sent no `hello`, or else the oldest agent.
         struct connection *oldest = guard->connections;
         for (int i = 1; i < CONNECTION_LIMIT; i++) {
             if (guard->connections[i].session < oldest->session) oldest = &guard->connections[i];

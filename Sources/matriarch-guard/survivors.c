@@ -1,4 +1,5 @@
-// The processes that a kill has not ended yet.
+// Inspects the Postgres processes that still exist after the guard has sent them SIGKILL, for example because
+// they wait for a hung disk.
 #define _GNU_SOURCE
 #include "survivors.h"
 
@@ -10,10 +11,13 @@
 
 void postgres_examine(struct guard *guard) {
     if (guard->postgres.pid == 0 || guard->postgres.ending != ENDING_KILL) return;
+    // One scan can miss a process whose parent exits meanwhile, so two scans must find the same processes.
     uint64_t seen = walk_descendants(process_is_doomed, INT64_MAX);
     if (seen != 0 && seen == walk_descendants(process_is_doomed, INT64_MAX)) guard->postgres.doomed = true;
 }
 
+/// The buffer that `note_survivor` appends to. It is global because `each_child` passes its callback only a
+/// PID.
 static char *survivors_text;
 static size_t survivors_size;
 

@@ -1,9 +1,10 @@
-// The interface of survivors.c.
+// Inspects the Postgres processes that still exist after the guard has sent them SIGKILL.
 #pragma once
 
 #include "guard.h"
 
-/// Looks whether every process that a kill has left exits or has SIGKILL pending, and notes that in `doomed`.
+/// Sets `guard->postgres.doomed` if every remaining process is exiting or has SIGKILL pending, so that none
+/// of them can write again. Does nothing unless Postgres is being killed.
 void postgres_examine(struct guard *guard);
-/// Names the processes that a kill has not ended yet.
+/// Writes the PID and the state letter of each remaining child of the guard into `text`.
 void postgres_survivors(char *text, size_t size);

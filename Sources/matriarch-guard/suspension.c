@@ -1,4 +1,5 @@
-// Stopping all processes of a primary at the deadline, and waking them (docs/internals/suspension.md).
+// Suspends all processes of a primary with SIGSTOP when its lease expires, and resumes them when the agent
+// (matriarchd) grants a new lease (docs/internals/suspension.md).
 #define _GNU_SOURCE
 #include "suspension.h"
 
@@ -11,21 +12,27 @@
 #include <signal.h>
 #include <stdlib.h>
 
+/// How many scans of the processes are scheduled within the time that is allowed for stopping them.
 #define STOPPING_WALKS 10
+/// The shortest pause between the scans that verify that a suspended Postgres stays stopped.
 #define WATCH_PAUSE (50 * MILLISECOND)
+/// The most processes that one call of `suspension_wake` resumes.
 #define WAKE_BATCH 16
 
 static void stop_one(pid_t pid) { kill(pid, SIGSTOP); }
 
+/// Returns true if the process is stopped, has SIGSTOP pending or is exiting. Otherwise it sends SIGSTOP to
+/// the process and returns false.
 static bool halt(pid_t pid) {
     if (process_is_halted(pid)) return true;
     stop_one(pid);
     return false;
 }
 
-/// The processes that are still to be woken, parents before their children.
+/// The suspended processes that have not been resumed yet, with parents before their children.
 static struct { pid_t *pids; size_t count, room; } sleepers;
 
+/// Appends `pid` to `sleepers`. Returns false if there is no memory for it.
 static bool note_sleeper(pid_t pid) {
     if (sleepers.count == sleepers.room) {
         pid_t *more = reallocarray(sleepers.pids, sleepers.room + 1024, sizeof *more);
@@ -56,12 +63,14 @@ const char *suspension_tend(struct guard *guard) {
     if (began < suspension->look_at) return NULL;
     if (suspension->complete) {
         if (walk_descendants(halt, suspension_end(guard)) == 0 && boottime() < suspension_end(guard)) return "continued";
-        // Thousands of processes take long to walk, and the agent needs the processor for its election.
+        // The pause grows by the duration of the scan. Scanning thousands of processes takes a long time,
+        // and the agent needs the CPU for its election.
         int64_t now = boottime();
         suspension->look_at = now + WATCH_PAUSE + (now - began);
         return NULL;
     }
-    // A postmaster whose signal is still pending may be in a fork.
+    // A postmaster that has not stopped yet may be in the middle of a fork, and the scan could miss the new
+    // child. So a scan counts only if the postmaster was stopped before the scan began.
     bool forks = !process_is_stopped(guard->postgres.pid);
     uint64_t seen = walk_descendants(halt, suspension->stopped_by);
     if (boottime() >= suspension->stopped_by) return "not-stopped";
@@ -75,16 +84,19 @@ const char *suspension_tend(struct guard *guard) {
 
 refusal suspension_list(struct guard *guard) {
     sleepers.count = 0;
+    // The list is complete if this scan finds the same processes as the scan that completed the suspension.
     uint64_t seen = walk_descendants(note_sleeper, INT64_MAX);
     if (seen != 0 && seen == guard->suspension.seen) return NULL;
-    // A process that this walk has missed would stay stopped for ever.
+    // Otherwise a second scan must confirm the first, because a process that is missing from the list
+    // would stay stopped forever.
     sleepers.count = 0;
     return seen != 0 && seen == walk_descendants(note_sleeper, INT64_MAX) ? NULL : "unlisted its processes still change";
 }
 
 bool suspension_wake(const struct guard *guard) {
     if (guard->lease.epoch == 0 || guard->lease.suspended || guard->postgres.reaped) sleepers.count = 0;
-    // Children first: a stopped parent reaps none, so their numbers stay theirs.
+    // Children are resumed before their parents. A stopped parent cannot reap its children, so their PIDs
+    // cannot be reused, and SIGCONT cannot reach an unrelated process.
     for (int i = 0; i < WAKE_BATCH && sleepers.count > 0 && boottime() < guard->lease.deadline; i++) {
         kill(sleepers.pids[--sleepers.count], SIGCONT);
     }

@@ -1,5 +1,5 @@
-// The watchdog device resets the machine if this process stops while Postgres may write
-// (docs/internals/guard.md, "The watchdog").
+// Controls the optional watchdog device, which resets the machine if the guard hangs or dies while Postgres
+// may accept writes (docs/internals/guard.md, "The watchdog").
 #define _GNU_SOURCE
 #include "watchdog.h"
 
@@ -18,14 +18,15 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
-/// The time for a kill before the device would reset the machine.
+/// How long before the device would reset the machine the guard begins to kill Postgres.
 #define KILL_TIME (500 * MILLISECOND)
-/// The most that watchdog_timeout allows.
+/// The highest value that the setting watchdog_timeout allows, in seconds.
 #define LONGEST_TIMEOUT 52
-/// /dev/watchdog, which is another name of watchdog0.
+/// The device number of /dev/watchdog, which is an alias of /dev/watchdog0.
 #define LEGACY_DEVICE makedev(MISC_MAJOR, 130)
 
-/// Opening a watchdog starts its timer, so sysfs is asked first whether it is one, and can be stopped.
+/// Returns why `device` cannot be used, or NULL if it is a watchdog whose timer can be stopped. This check
+/// reads sysfs and does not open the device, because opening a watchdog starts its timer.
 static const char *unusable(const char *device) {
     struct stat status;
     if (stat(device, &status) != 0) return strerror(errno);
@@ -40,19 +41,21 @@ static const char *unusable(const char *device) {
     return nowayout == '0' ? NULL : "it can't be stopped: load its driver with nowayout=0";
 }
 
-/// The magic close, which stops the timer.
+/// Stops the device's timer and closes the device. Writing "V" before closing is the kernel's "magic close".
 static void stop(int fd) {
     if (write(fd, "V", 1) != 1) say(3, "the watchdog is not stopped: %s", strerror(errno));
     close(fd);
 }
 
-/// Also feeds the device.
+/// Sets the device's timeout, and returns whether the device accepted exactly `seconds`. Setting the timeout
+/// also counts as a keepalive.
 static bool set_timeout(int fd, int seconds) {
     int granted = seconds;
     return ioctl(fd, WDIOC_SETTIMEOUT, &granted) == 0 && granted == seconds;
 }
 
-/// The shortest timeout from `seconds` on that the device has; 0 when it has none.
+/// Returns the shortest timeout of at least `seconds` that the device supports, and leaves the device set to
+/// that timeout. Returns 0 if the device supports none up to `LONGEST_TIMEOUT`.
 static int least_timeout(int fd, int seconds) {
     int fixed = 0;
     for (int tried = seconds; tried <= LONGEST_TIMEOUT; tried++) if (set_timeout(fd, tried)) return tried;
@@ -100,7 +103,8 @@ bool watchdog_tend(struct guard *guard) {
     const struct postgres *postgres = &guard->postgres;
     if (watchdog->fd < 0) return true;
     bool killing = postgres->ending == ENDING_KILL;
-    // Only a kill disarms a Postgres that may be a primary.
+    // The device is not needed once Postgres is gone, or is known to be a standby. Only a kill clears the
+    // lease of a Postgres that may be a primary, so no lease (epoch 0) and no kill means a standby.
     if (postgres->pid == 0 || (guard->lease.epoch == 0 && !killing)) {
         stop(watchdog->fd);
         watchdog->fd = -1;
@@ -110,8 +114,11 @@ bool watchdog_tend(struct guard *guard) {
     if (guard->lease.epoch != 0) watchdog->deadline = guard->lease.deadline;
     int64_t now = boottime(), timeout = guard->options.watchdog_timeout;
     if (now - watchdog->fed_at >= WATCHDOG_PAUSE) {
+        // A keepalive is safe if the reset that it postpones would still come by the lease's deadline.
         bool covered = now + timeout <= watchdog->deadline;
-        // A large Postgres takes a while to exit, and a doomed one writes nothing more.
+        // A keepalive is also safe when Postgres is "doomed": all of its processes are exiting or have
+        // SIGKILL pending, and cannot write again. This avoids a reset while a large server takes time to
+        // exit.
         if (!covered && !postgres->doomed) postgres_examine(guard);
         if ((covered || postgres->doomed) && write(watchdog->fd, "", 1) == 1) watchdog->fed_at = now;
     }
