@@ -17,7 +17,7 @@ deps:                ## install the Debian packages that are missing
 
 # PG_MAJOR=18 chooses the version of PostgreSQL for everything below.
 postgres: deps
-	@scripts/postgres
+	@scripts/fetch/postgres
 
 build: deps          ## all programs, as they are shipped, into .build/release
 	@scripts/build
@@ -66,7 +66,7 @@ simulate: build      ## the deciding code in a hostile simulated world; SEED=7 t
 	nice -n 19 $(BIN)/matriarch-simulate $(if $(SEED),--seed $(SEED),--seeds $(SEEDS))
 
 nemesis: build postgres ## a real cluster is broken in ever new ways while clients write; MINUTES=10 SEED=1 NODES=5 ARCHIVE=1 OPERATOR=1 SESSIONS=1 ALARMS=1, as root
-	$(if $(OPERATOR),scripts/postgres 18 $(if $(PG_MAJOR),,&& scripts/postgres-minors))
+	$(if $(OPERATOR),scripts/fetch/postgres 18 $(if $(PG_MAJOR),,&& scripts/fetch/postgres-minors))
 	$(BIN)/matriarch-nemesis $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) \
 		$(if $(NODES),--nodes $(NODES)) $(if $(ARCHIVE),--archive) $(if $(OPERATOR),--operator) \
 		$(if $(SESSIONS),--keep-sessions) $(if $(ALARMS),--alarms) \
@@ -98,13 +98,13 @@ mutants:             ## which mistakes in the deciding code nobody notices; ONLY
 
 bench: build postgres ## all benchmarks; PART=releases: downtime, rejoin and idle cost beside the last release, or AGAINST=COMMIT
 	@for commit in $(AGAINST); do scripts/build-release $$commit || exit 1; done
-	$(if $(filter large,$(PART)),scripts/dependencies compare && scripts/patroni && tini -s --) \
+	$(if $(filter large,$(PART)),scripts/dependencies compare && scripts/fetch/patroni && tini -s --) \
 	$(BIN)/matriarch-lab bench $(PART:%=--only-%) $(AGAINST:%=--against $(CURDIR)/.build/releases/%/.build/release)
 	$(if $(PART),,@$(TIERS) test-long --part figures)
 
 compare: build       ## the same faults for Matriarch and its peers, as root; 90 minutes, or a part: ONLY=repmgr FAULT=boot LOAD=idle
 	@scripts/dependencies compare
-	@scripts/patroni
+	@scripts/fetch/patroni
 	@# tini reaps orphans at once, as systemd does. Patroni takes a dead postmaster for alive until then.
 	tini -s -- $(BIN)/matriarch-lab compare $(if $(ONLY),--only $(ONLY)) $(if $(FAULT),--fault $(FAULT)) $(if $(LOAD),--load $(LOAD))
 

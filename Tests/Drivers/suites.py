@@ -1,6 +1,6 @@
 """Runs the test suite of psycopg 3 or asyncpg, and compares two runs (DriverSuiteTests).
 
-suites.py run ROOM DRIVER RESULT: with the server in libpq's environment. ROOM is that of scripts/driver-suites.
+suites.py run ROOM DRIVER RESULT: with the server in libpq's environment. ROOM is that of scripts/fetch/driver-suites.
 suites.py compare DIRECT OTHER [MODE [SWITCHOVERS]]: the two results must be the same. With switchovers under
 MODE, which is that of `proxy_sessions`, they may differ as docs/internals/testing.md says. SWITCHOVERS is the
 number of switchovers during the run, by default 1.

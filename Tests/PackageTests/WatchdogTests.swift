@@ -10,7 +10,7 @@ import Testing
 struct WatchdogTests {
     @Test("The machine is reset when guard and agent stop, and by nothing else")
     func reset() throws {
-        let files = try Tool.run([SourceTree.root + "/scripts/qemu"], within: .seconds(600))
+        let files = try Tool.run([SourceTree.root + "/scripts/fetch/qemu"], within: .seconds(600))
             .split(separator: "\n").last.map(String.init)
         let machine = try #require(files)
         let script = SourceTree.directory(of: #filePath) + "/watchdog.sh"

@@ -1,14 +1,15 @@
 internal import FoundationEssentials
 
 extension Machine {
-    /// Where scripts/pgbackrest and scripts/seaweedfs put what they fetch, for root and for other users.
+    /// Where scripts/fetch/pgbackrest and scripts/fetch/seaweedfs put what they fetch, for root and for other
+    /// users.
     public static func fetched(_ path: String) -> String? {
         ["/var/cache", "\(ProcessInfo.processInfo.environment["HOME"] ?? "")/.cache"]
             .map { "\($0)/matriarch-test/\(path)" }.first(where: FileManager.default.isExecutableFile)
     }
 
     /// Debian 13's pgBackRest, where the chosen Postgres is too new for Debian 12's and
-    /// scripts/pgbackrest has run. For 19 it is sid's.
+    /// scripts/fetch/pgbackrest has run. For 19 it is sid's.
     var unpackedPgBackRest: String? {
         guard let major = try? PostgresInstallation.chosen().major, major > 15 else { return nil }
         return Machine.unpackedPgBackRest(for: major)

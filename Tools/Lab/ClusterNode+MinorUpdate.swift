@@ -1,7 +1,7 @@
 internal import FoundationEssentials
 internal import Glibc
 
-/// One of the two minor versions of the chosen PostgreSQL that scripts/postgres-minors has unpacked.
+/// One of the two minor versions of the chosen PostgreSQL that scripts/fetch/postgres-minors has unpacked.
 public enum PostgresMinor: String, Sendable {
     case older, newer
 
@@ -13,7 +13,7 @@ public enum PostgresMinor: String, Sendable {
         let program = "/usr/lib/postgresql/\(major)/bin/postgres"
         guard let path = Machine.fetched("postgresql-\(major)-minors/\(rawValue)\(program)") else {
             throw LabError(
-                "two minor versions of PostgreSQL \(major) are needed; run: scripts/postgres-minors")
+                "two minor versions of PostgreSQL \(major) are needed; run: scripts/fetch/postgres-minors")
         }
         return String(path.dropLast(program.count))
     }

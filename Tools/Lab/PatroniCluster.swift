@@ -44,7 +44,7 @@ public final class PatroniCluster: Rival {
     private let settings: Settings
     private let programs: String
 
-    /// Where `scripts/patroni` puts the programs of the newest release.
+    /// Where `scripts/fetch/patroni` puts the programs of the newest release.
     public static let newest = "/var/cache/matriarch-test/patroni/bin"
 
     /// Starts etcd, and no Patroni yet.

@@ -21,12 +21,12 @@ public struct PostgresInstallation: Sendable {
 
     /// - Throws: when that version is not installed, with the command that fetches it.
     public static func installed(_ major: Int) throws -> PostgresInstallation {
-        // Where scripts/postgres puts conda-forge's, for root and for other users.
+        // Where scripts/fetch/postgres puts conda-forge's, for root and for other users.
         let stores = ["/var/cache", "\(ProcessInfo.processInfo.environment["HOME"] ?? "")/.cache"]
         let places =
             ["\(debian)/\(major)/bin"] + stores.map { "\($0)/matriarch-test/postgresql-\(major)/bin" }
         guard let bin = places.first(where: hasServer) else {
-            throw LabError("PostgreSQL \(major) is not installed; run: scripts/postgres \(major)")
+            throw LabError("PostgreSQL \(major) is not installed; run: scripts/fetch/postgres \(major)")
         }
         return PostgresInstallation(major: major, bin: bin)
     }

@@ -18,7 +18,7 @@ struct Operation: Sendable {
         /// What to do for it; nil when this run has it.
         func remedy(archives: Bool) -> String? {
             if self == .twoMinors {
-                return (try? PostgresMinor.newer.version()) == nil ? "run scripts/postgres-minors" : nil
+                return (try? PostgresMinor.newer.version()) == nil ? "run scripts/fetch/postgres-minors" : nil
             }
             // That judge takes any second backup for the sign of a gap.
             if archives { return "leave --archive out" }
@@ -32,7 +32,7 @@ struct Operation: Sendable {
             }
             let isThere =
                 (try? PostgresInstallation.installed(major)) != nil && Machine.newestPgBackRest != nil
-            return isThere ? nil : "run scripts/postgres \(major)"
+            return isThere ? nil : "run scripts/fetch/postgres \(major)"
         }
     }
 

@@ -36,7 +36,11 @@ SETUP = [
         note="installs missing Debian packages; a minute at first",
     ),
     Stage(
-        "vip-manager", "scripts/vip-manager", after=("tools",), share=1, optional=True
+        "vip-manager",
+        "scripts/fetch/vip-manager",
+        after=("tools",),
+        share=1,
+        optional=True,
     ),
     Stage(
         "rivals",
@@ -47,12 +51,12 @@ SETUP = [
     ),
     Stage(
         "fetch minors",
-        "scripts/postgres-minors && scripts/postgres 14.22",
+        "scripts/fetch/postgres-minors && scripts/fetch/postgres 14.22",
         after=("tools",),
         share=1,
         optional=True,
     ),
-    Stage("QEMU", "scripts/qemu", after=("tools",), share=1, needs_root=True),
+    Stage("QEMU", "scripts/fetch/qemu", after=("tools",), share=1, needs_root=True),
     Stage("rpm", "scripts/dependencies rpm", after=("tools",), share=1),
     Stage(
         "Debian upgrades",
@@ -62,17 +66,17 @@ SETUP = [
         needs_root=True,
     ),
     Stage("Ansible", "scripts/dependencies ansible", after=("tools",), share=1),
-    Stage("newest Ansible", "scripts/ansible", share=1, needs_root=True),
+    Stage("newest Ansible", "scripts/fetch/ansible", share=1, needs_root=True),
     Stage(
         "fetch extensions",
-        "scripts/extensions",
+        "scripts/fetch/extensions",
         after=("tools",),
         share=1,
         needs_root=True,
     ),
-    Stage("seaweedfs", "scripts/seaweedfs", share=1, optional=True),
-    Stage("drivers", "scripts/drivers", after=("tools",), share=1, optional=True),
-    Stage("driver suites", "scripts/driver-suites", after=("tools",), share=1),
+    Stage("seaweedfs", "scripts/fetch/seaweedfs", share=1, optional=True),
+    Stage("drivers", "scripts/fetch/drivers", after=("tools",), share=1, optional=True),
+    Stage("driver suites", "scripts/fetch/driver-suites", after=("tools",), share=1),
     Stage(
         "Debian image",
         "Tests/PackageTests/image.sh /var/cache/matriarch-test",
@@ -90,7 +94,9 @@ SETUP = [
         optional=True,
     ),
     *(
-        Stage(f"fetch {major}", f"scripts/postgres {major}", share=1, optional=True)
+        Stage(
+            f"fetch {major}", f"scripts/fetch/postgres {major}", share=1, optional=True
+        )
         for major in (*OTHER_MAJORS, 19)
     ),
     Stage(

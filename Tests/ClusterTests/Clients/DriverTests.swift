@@ -124,7 +124,7 @@ private struct RunningDriver {
 extension RealPostgres {
     @Suite(
         "Drivers", .tags(.clients), .serialized, .requiresRoot, .requiresPostgres, .requiresCluster,
-        .enabled(if: SourceTree.exists(built + "/writer"), "needs the drivers; run: scripts/drivers"))
+        .enabled(if: SourceTree.exists(built + "/writer"), "needs the drivers; run: scripts/fetch/drivers"))
     struct DriverTests {
         @Test("Each driver takes its URL, and loses no acknowledged row in a switchover and a failover")
         func switchoverAndFailover() throws {
@@ -308,5 +308,5 @@ extension RealPostgres {
     }
 }
 
-/// Where scripts/drivers puts node-postgres and the Go writer.
+/// Where scripts/fetch/drivers puts node-postgres and the Go writer.
 private let built = SourceTree.root + "/.build/drivers"

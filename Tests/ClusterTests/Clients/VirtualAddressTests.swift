@@ -22,7 +22,7 @@ extension RealPostgres {
 
         @Test(
             "vip-manager keeps it where the primary is",
-            .enabled(if: Files.exists(manager), "needs vip-manager 3; run: scripts/vip-manager"))
+            .enabled(if: Files.exists(manager), "needs vip-manager 3; run: scripts/fetch/vip-manager"))
         func vipManager() throws { try follow(by: "vip-manager.yml") { [Self.manager, "--config", $0] } }
 
         private func follow(by file: String, _ command: (_ path: String) -> [String]) throws {

@@ -3,7 +3,7 @@ import Platform
 import TestSupport
 import Testing
 
-/// A PostgreSQL with its extensions, as `scripts/extensions` fetches it.
+/// A PostgreSQL with its extensions, as `scripts/fetch/extensions` fetches it.
 struct PostgresWithExtensions {
     let major: Int
     let bin: String
@@ -21,9 +21,9 @@ struct PostgresWithExtensions {
     private init(_ major: Int, directory: String, bin: String) throws {
         self.major = major
         let root = "/var/cache/matriarch-test/\(directory)"
-        try #require(Files.exists(root + "/complete"), "run scripts/extensions")
+        try #require(Files.exists(root + "/complete"), "run scripts/fetch/extensions")
         self.bin = "\(root)/\(bin)"
-        let pgBackRest = try #require(Machine.newestPgBackRest, "run scripts/extensions")
+        let pgBackRest = try #require(Machine.newestPgBackRest, "run scripts/fetch/extensions")
         settings = ["postgres_bin_directory": self.bin, "pgbackrest_program": pgBackRest]
     }
 

@@ -9,7 +9,7 @@ extension RealPostgres {
 
         @Test(
             "A major upgrade follows a minor update of the running servers, and nothing is lost",
-            .enabled(if: earlier != nil, "run: scripts/postgres 14.22"))
+            .enabled(if: earlier != nil, "run: scripts/fetch/postgres 14.22"))
         func upgrade() throws {
             let cluster = try Arena.makeCluster(lease: Arena.longLease)
             let bin = cluster.directory + "/postgres-bin"

@@ -11,7 +11,7 @@ extension RealPostgres {
         private static let notes = "select string_agg(note, ' ' order by note) from notes"
 
         private func stage(nodes: Int, wrapper: (Cluster) -> String = { _ in "" }) throws -> RestoreStage {
-            let program = try #require(NewPostgres.pgBackRest, "run scripts/pgbackrest")
+            let program = try #require(NewPostgres.pgBackRest, "run scripts/fetch/pgbackrest")
             let stage = try RestoreStage(nodes: nodes) {
                 try $0.wrapPgBackRest(program, in: wrapper($0))
             }

@@ -12,7 +12,7 @@ extension RealPostgres {
             "Tablespaces, wal_directory, settings and backups go along, also back; an absent member is cloned"
         )
         func everything() throws {
-            let pgBackRest = try #require(NewPostgres.pgBackRest, "run scripts/pgbackrest")
+            let pgBackRest = try #require(NewPostgres.pgBackRest, "run scripts/fetch/pgbackrest")
             let cluster = try Arena.makeCluster(nodes: 4, settings: ["pgbackrest_program": pgBackRest])
             for node in cluster.nodes { try node.configure(["wal_directory": node.volume + "/wal"]) }
             try Arena.trial(on: cluster, once: .counted(3)) { cluster, trial in

@@ -10,7 +10,7 @@ extension RealPostgres {
     struct UpgradeRestoreTests {
         @Test("They give a copy beside the upgraded cluster, and a new cluster on its machines")
         func wayBack() throws {
-            let pgBackRest = try #require(NewPostgres.pgBackRest, "run scripts/pgbackrest")
+            let pgBackRest = try #require(NewPostgres.pgBackRest, "run scripts/fetch/pgbackrest")
             let stage = try RestoreStage(nodes: 2) { cluster in
                 let program = cluster.directory + "/pgbackrest"
                 let script = """
