@@ -83,7 +83,7 @@ extension Node {
     /// member that executes a command reports progress.
     mutating func expireCommands() {
         for worker in requests.workers
-        where isReachable(worker) && report(of: worker)?.report.isProgressing == true {
+        where isReachable(worker) && peers.report(of: worker)?.report.isProgressing == true {
             requests.wait(for: worker, until: workDeadline)
         }
         for request in requests.expire(at: now) {
@@ -103,7 +103,7 @@ extension Node {
     private mutating func decision(on command: Command) -> CommandAnswer {
         switch (command, document) {
         case (.stop, _): return beginShutdown()
-        case _ where isReleased:
+        case _ where view.isReleased:
             var answer = CommandAnswer.refused(
                 "the cluster is released from Matriarch's control, so this command is refused")
             answer.reasonCode = .released
@@ -118,9 +118,9 @@ extension Node {
         case (.callOff, let document?): return judgeCallOff(document)
         case (.forceFailover(let target, let consent), let document?):
             return judgeForcedFailover(to: target, consent, document)
-        case (.removeMember(let member), let document?): return judgeRemoval(of: member, document)
-        case (.promoteVoter(let member), let document?): return judgeVote(for: member, document)
-        case (.demoteVoter(let member), let document?): return judgeVoteTaken(from: member, document)
+        case (.removeMember(let member), let document?): return handle(.remove, of: member, document)
+        case (.promoteVoter(let member), let document?): return handle(.promoteVoter, of: member, document)
+        case (.demoteVoter(let member), let document?): return handle(.demoteVoter, of: member, document)
         case (.pause(let length, let until), let document?): return judgePause(length, until, document)
         case (.resume, let document?): return judgeResume(document)
         case (.configure(let change), let document?): return judgeSettings(change, document)
@@ -129,7 +129,7 @@ extension Node {
         case (.schedule(let change), let document?): return judgeSchedule(change, document)
         case (.release(let dryRun), let document?): return judgeRelease(dryRun: dryRun, document)
         case (.upgrade(let request), let document?): return judgeUpgrade(request, document)
-        case (.reinitialize(let member), let document?): return judgeReinit(of: member, document)
+        case (.reinitialize(let member), let document?): return handle(.reinitialize, of: member, document)
         case (.promoteCluster(let dryRun, let force), let document?):
             return judgePromotion(dryRun: dryRun, force: force, document)
         case (.demoteCluster(let login, let dryRun), let document?):
@@ -137,5 +137,15 @@ extension Node {
         case (.signalSwitchover, _), (.restartPostgres, _):
             return .refused("this command can't be forwarded: run it on the node that it applies to")
         }
+    }
+
+    mutating func takeSignal(_ request: RequestID) {
+        if isLeader { return ask(.switchover(target: nil, dryRun: false, reason: "signal"), request) }
+        let lacksData = store.data.state == .valid ? nil : store.data.state.unfitness
+        if let unfit = unfitToTakeOver ?? lacksData {
+            let reason = "\(me) can't take over: \(unfit.text)"
+            return answer(request, unfit.code.isTemporary ? .tryAgain(reason) : .refused(reason))
+        }
+        ask(.switchover(target: me, dryRun: false, reason: "signal"), request)
     }
 }

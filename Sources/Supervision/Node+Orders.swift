@@ -20,7 +20,7 @@ extension Node {
             if restOfDrain != nil { switchover.stopBegan(at: now) }
             if hasSlotsToRelease { slots.stoppingToDrop(at: now) }
             if requests.stopOrdered() { leadership?.primary.stoppingForRestart() }
-            if isHeldForUpgrade { leadership?.primary.stoppingForUpgrade() }
+            if view.isHeldForUpgrade { leadership?.primary.stoppingOnPurpose() }
         // While Postgres is being configured, its active configuration is unknown until the order
         // succeeds.
         case .configure: postgres.forgetConfiguration()
@@ -32,7 +32,7 @@ extension Node {
         }
         // A foreground order cancels any running WAL archiving job. That job reads pg_wal, whose contents
         // can change when Postgres is stopped or rewound.
-        if order.kind.lane == .foreground, let round = jobs.archive { emit(.cancelOrder(round.id)) }
+        if order.kind.lane == .foreground, let round = jobs[.archive] { emit(.cancelOrder(round.id)) }
         emit(jobs.start(order, at: now))
         recordStart(of: order)
     }
@@ -82,7 +82,6 @@ extension Node {
         case .makeRoom(let plan):
             space.roundEnded(plan, finding: outcome.diskSurvey, begun: job.since, at: now)
         case .upgrade(let plan): concludeUpgradeStep(plan, outcome)
-        case .surveySource(let plan) where plan.purpose == .partner: concludeQuestionToPartner(plan, outcome)
         case .surveySource(let plan): concludeSurvey(plan, outcome, begun: job.since)
         case .initialize, .fetchWAL: break
         }
@@ -103,5 +102,38 @@ extension Node {
         report.isPostgresAlive = false
         guardReported(report)
         postgresReported(outcome.report)
+    }
+
+    mutating func recordStart(of order: PostgresOrder) {
+        func announce(_ kind: EventKind) { record(kind, .info, "\(me) is \(order.kind.activity)") }
+        switch order {
+        case .checkpoint, .configure, .tendSlots, .archive, .makeRoom, .fetchWAL, .surveySource, .clients,
+            .compareWAL:
+            return
+        case .fetchSlots(let plan):
+            let what = "the logical slots \(plan.slots.joined(separator: ", ")) of \(plan.source.member)"
+            record(
+                .fetchSlots, .notice,
+                "\(me) is copying \(what). The copies become usable when Postgres on \(me) restarts")
+        case .promote(let plan):
+            record(.promote, .notice, "promoting \(me) on timeline \(plan.timeline)")
+        case .follow(let upstream): record(.follow, .info, "\(me) follows \(upstream.member)")
+        case .clone(let plan):
+            let other = plan.backup == nil ? "" : " or the backup repository"
+            record(.clone, .notice, "\(me) is being cloned from \(plan.source.member)\(other)")
+        case .rewind(let plan):
+            record(.rewind, .notice, "\(me) is being rewound to \(plan.source.member)'s timeline")
+        case .stop:
+            guard !switchover.isRunning, let reason = stopWithoutSwitchover else { return announce(.stop) }
+            record(
+                .stop, .warning,
+                "\(me) is stopping Postgres without a switchover. Its agent was told to stop, and could "
+                    + "not hand over the primary role first: \(reason)")
+        case .initialize: announce(.initialize)
+        case .startStandby: announce(.startStandby)
+        case .startPrimary: announce(.startPrimary)
+        case .freeze: announce(.freeze)
+        case .upgrade: announce(.upgrade)
+        }
     }
 }

@@ -96,6 +96,19 @@ public struct Node: Sendable {
             seed: seed, now: now, rules: Rule.all)
     }
 
+    /// Creates a node that ends the process if a rule fires while an assumption of its phase is false. The
+    /// simulator runs such nodes.
+    public static func checkingAssumptions(
+        settings: NodeSettings, durable: DurableState, promise: Promise?, nonce: BootNonce, seed: UInt64,
+        now: Instant
+    ) -> Node {
+        Node(
+            settings: settings, durable: durable, promise: promise, sameBoot: promise != nil, nonce: nonce,
+            seed: seed, now: now, rules: checkedRules)
+    }
+
+    private static let checkedRules = RulePhase.all.checkedRules { invariant(false, $0) }
+
     /// Creates a node with a custom rule table, so that tests can show what fails without a given rule.
     init(
         settings: NodeSettings, durable: DurableState, promise: Promise?, sameBoot: Bool, nonce: BootNonce,
@@ -136,6 +149,7 @@ public struct Node: Sendable {
     public var heldTimings: Timings { raft.heldTimings }
     public var isLeader: Bool { raft.isLeader }
     public var leader: MemberID? { raft.leader }
+    public var isStreaming: Bool { postgres.isStreaming }
     public var dataState: DataState { store.data.state }
     public var frozenTerm: Term { store.data.frozenTerm }
     public var promise: Promise? { raft.promise }
@@ -162,8 +176,7 @@ public struct Node: Sendable {
         if now >= pulse.due { beat() }
         judgeReadiness()
         decideUntilContent()
-        concludeRestart()
-        announce()
+        concludeStep()
         checkInvariants()
         nextWake = wakeDue
         life = StateSequence(began: store.ledger.began, reached: store.ledger.reached)
@@ -194,7 +207,7 @@ public struct Node: Sendable {
         case .healthReported(let report):
             health.reported(report)
             space.measured(report.disk, at: now)
-            space.full.observe(isFull: hasFullDisk, at: now)
+            space.full.observe(isFull: health.hasFullDisk, at: now)
         case .readinessReported(let report):
             if suspendedUntil == nil { readiness.reported(report) }
             alarms.hurry()
@@ -236,12 +249,9 @@ public struct Node: Sendable {
         for _ in 0..<Node.decisionLimit {
             countFrozen()
             watchSyncStandbys()
-            watchRelays()
-            watchCascades()
-            watchPrimaryFaults()
-            watchDiskSpace()
-            watchSwitchover()
-            watchSessionMove()
+            watchRegions()
+            watchFaults()
+            watchPlannedStop()
             answerFreeze()
             reportFitness()
             if !perform(decide()) { return }
@@ -260,6 +270,18 @@ public struct Node: Sendable {
             return action
         }
         return .wait(nil)
+    }
+
+    /// Acts on the state in which the rules have left the node, and reports that state.
+    private mutating func concludeStep() {
+        concludeRestart()
+        noteOpening()
+        updateLeaseExpiry()
+        noteFollowing()
+        observeHealth()
+        rejoin.observe(store.data.state)
+        tellDurability()
+        announce()
     }
 
     private var wakeDue: Instant {
@@ -319,7 +341,7 @@ public struct Node: Sendable {
         case .steppedDown(let term, let reason): steppedDown(from: term, reason)
         case .committed(let entry): committed(entry)
         case .leaseExtended(let sentAt):
-            if armedEpoch != nil { renewals.renewed(sentAt: sentAt, raft.timings, at: now) }
+            if fence.armedEpoch != nil { renewals.renewed(sentAt: sentAt, raft.timings, at: now) }
             renewGuard()
         }
     }
@@ -389,7 +411,11 @@ public struct Node: Sendable {
         fence.reported(report)
         postgres.guardChanged(isAlive: report.isPostgresAlive)
         drive(.guardChanged(report.epoch.map { .armed(epoch: $0) } ?? .disarmed))
-        if report.isSuspended, before?.isSuspended != true { suspensionBegan() }
+        if report.isSuspended, before?.isSuspended != true {
+            writeTrail.suspended(at: now)
+            if let round = jobs[.archive] { emit(.cancelOrder(round.id)) }
+            recordSuspension()
+        }
         if let before, report.epoch == nil { recordExpiry(of: before) }
         if let before, before.isSuspended, !report.isSuspended, report.epoch != nil {
             woke(after: before.deadline)

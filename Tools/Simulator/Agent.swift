@@ -57,9 +57,9 @@ final class Agent {
         guard !process.isAlive, machine.hardware.isAlive else { return }
         process.start()
         nonce = world.random.next()
-        node = Node(
-            settings: machine.settings, durable: durable, promise: promise, sameBoot: promise != nil,
-            nonce: nonce, seed: world.random.next(), now: machine.now)
+        node = Node.checkingAssumptions(
+            settings: machine.settings, durable: durable, promise: promise, nonce: nonce,
+            seed: world.random.next(), now: machine.now)
         node?.inherit(alarms)
         links = []
         lane = OrderLane(machine) { [unowned self] job, outcome in feed(.postgresFinished(job, outcome)) }

@@ -72,7 +72,7 @@ extension Rule {
         name: "tend-archive",
         why: "The primary archives the WAL that former primaries left unarchived, and reports its progress.",
         applies: { node in
-            guard node.archiving.isOn == true, node.jobs.archive == nil, node.isOpen,
+            guard node.archiving.isOn == true, node.jobs[.archive] == nil, node.isOpen,
                 !node.switchover.isRunning, let written = node.postgres.report?.position?.lsn
             else { return false }
             return node.archiving.isRoundDue(written: written, at: node.now) && node.mayTry(.archive)
@@ -88,7 +88,7 @@ extension Node {
 
     fileprivate var archivePlan: ArchivePlan {
         let others = document?.members.filter { $0.kind == .data && $0.id != me && isReachable($0.id) } ?? []
-        let siblings = view.joiningUpstream.map { own in others.map { redirecting(own, to: $0) } }
+        let siblings = view.joiningUpstream.map { own in others.map { view.redirecting(own, to: $0) } }
         return ArchivePlan(from: archivedByAnyWord, siblings: siblings ?? [])
     }
 
@@ -105,16 +105,6 @@ extension Node {
         return (([archiving.upTo] + others).map(archived(by:)) + [own?.switchLSN]).compactMap(\.self).max()
     }
 
-    /// On the primary: whether the archive may still lack WAL from former primaries, that is, from before the
-    /// segment in which the current timeline began.
-    var isFormerWALUnarchived: Bool {
-        guard archiving.isOn == true, let fork = document?.activeLineages.first?.switchLSN else {
-            return false
-        }
-        let segment = health.report?.walSegmentBytes ?? 16 << 20
-        return archiving.lastRound == nil || (archiving.upTo?.lsn ?? .zero).behind(fork) >= segment
-    }
-
     var archiveHold: ArchiveHold? {
         if followsAfterDemotion { return .release }
         return archiving.isOn.map { $0 ? .keep(from: archived(by: archiving.upTo)) : .release }
@@ -124,7 +114,7 @@ extension Node {
     /// accepting clients or another Postgres operation began. An error from such a round is not an archiving
     /// failure.
     func isArchiveRoundOvertaken(_ id: JobID) -> Bool {
-        jobs.archive?.id == id && (!isOpen || jobs.foreground != nil)
+        jobs[.archive]?.id == id && (!isOpen || jobs.foreground != nil)
     }
 
     mutating func concludeArchiveRound(_ outcome: PostgresOutcome) {

@@ -47,7 +47,7 @@ extension Node {
                         + "first repository")
             }
             let older = document.members.first { member in
-                member.kind == .data && report(of: member.id).map { $0.report.isProven == nil } == true
+                member.kind == .data && peers.report(of: member.id).map { $0.report.isProven == nil } == true
             }
             if let older {
                 return .refused(

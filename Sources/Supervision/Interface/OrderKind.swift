@@ -32,7 +32,7 @@ public enum OrderKind: String, CaseIterable, Sendable {
 
     /// A queue in which operations run. Each lane runs one operation at a time, concurrently with the other
     /// lanes.
-    public enum Lane: Sendable {
+    public enum Lane: CaseIterable, Sendable {
         case foreground
         case background
         /// Checkpoints have their own lane, because they may take minutes and must not delay operations in
@@ -45,6 +45,30 @@ public enum OrderKind: String, CaseIterable, Sendable {
         case upgrade
         /// The lane for queries to the other site of a standby-cluster pair, whose hosts may never answer.
         case partner
+
+        /// Whether a job in this lane may fail merely because the local Postgres is being stopped beside it.
+        var isInterruptedByStop: Bool {
+            switch self {
+            case .background, .checkpoint, .archive, .upgrade: true
+            case .foreground, .partner: false
+            }
+        }
+
+        /// Whether the progress reports of a job in this lane are stored and logged as events.
+        var reportsProgress: Bool {
+            switch self {
+            case .foreground, .checkpoint, .upgrade: true
+            case .background, .archive, .partner: false
+            }
+        }
+
+        /// Whether the notes of a job in this lane are logged as events.
+        var recordsNotes: Bool {
+            switch self {
+            case .foreground, .background, .archive, .upgrade: true
+            case .checkpoint, .partner: false
+            }
+        }
     }
 
     public var lane: Lane {

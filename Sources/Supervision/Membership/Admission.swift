@@ -140,7 +140,7 @@ extension Node {
                 "\(known.id) is the primary, so its region can't be changed to \(described.region): run "
                 + "`matriarch switchover` first"
         }
-        if known.address != described.address, let heard = report(of: known.id), isReachable(known.id),
+        if known.address != described.address, let heard = peers.report(of: known.id), isReachable(known.id),
             heard.nonce != nil, heard.nonce != sender.nonce
         {
             return "an agent named \(known.id) still answers at \(known.address) (its state is "

@@ -9,7 +9,8 @@ extension Rule {
         applies: { $0.maintainsCluster && $0.nextDead != nil },
         action: { node in
             guard let document = node.document, let dead = node.nextDead else { return .wait(nil) }
-            return .removeDead(dead, document.changing(dead) { $0.isLeaving = true })
+            let leaving = document.changing(dead) { $0.isLeaving = true }
+            return .featureStep { $0.beginRemoval(ofDead: dead, leaving) }
         })
 }
 
@@ -37,7 +38,7 @@ extension Node {
             guard member != me, !isReachable(member), let since = leadership.roll.listensSince(member) else {
                 return false
             }
-            return now - max(report(of: member)?.at ?? since, since) >= limit
+            return now - max(peers.report(of: member)?.at ?? since, since) >= limit
         }
     }
 

@@ -94,7 +94,7 @@ extension Rule {
         remedy: "if this persists, read the agent's log on the leader, which bootstraps the cluster",
         applies: { $0.document?.systemIdentifier == nil },
         action: { node in
-            if let why = node.postgres.report?.unusable ?? node.failureText, node.isBootstrapLeader {
+            if let why = node.postgres.report?.unusable ?? node.jobs.failureText, node.isBootstrapLeader {
                 return .wait(why)
             }
             if let why = node.sourceWait { return .wait(why) }
@@ -128,7 +128,7 @@ extension Node {
     /// different attempt created the cluster's database. The agent replaces a leftover directory, so both its
     /// state file and the marker in the data directory must name the abandoned attempt.
     var isBootstrapLeftover: Bool {
-        guard !isAlive, foreignSystem != nil, let marker = postgres.report?.foundingMarker else {
+        guard !fence.isAlive, foreignSystem != nil, let marker = postgres.report?.foundingMarker else {
             return false
         }
         return store.data.intent == .founding(attempt: marker)

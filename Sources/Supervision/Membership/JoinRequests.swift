@@ -8,7 +8,7 @@ extension Rule {
     static let removed = Rule(
         name: "removed",
         why: "A removed member stops Postgres, because its data is no longer kept up to date.",
-        applies: { $0.document?.wasRemoved($0.identity) == true && $0.isAlive },
+        applies: { $0.document?.wasRemoved($0.identity) == true && $0.fence.isAlive },
         action: { .order(.stop(bound: $0.settings.stopTimeout)) })
 
     static let notAMember = Rule(
@@ -64,10 +64,6 @@ extension Node {
     var isKeptWaiting: Bool {
         expectedFounders == nil && joining.waitingSince.map { now - $0 >= .seconds(3) } == true
     }
-
-    /// Whether this member's configured address or peer port differs from the one that the cluster document
-    /// records for the member.
-    var hasMoved: Bool { myRecord.map { $0.peerAddress != settings.member.peerAddress } ?? false }
 
     /// The member record that describes this node according to its local settings, with the identifier of its
     /// state directory (`instance`). The record in the cluster document may differ.

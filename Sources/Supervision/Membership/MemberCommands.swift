@@ -9,9 +9,27 @@ public struct MemberPreview: Hashable, Codable, Sendable {
     public var endsFailover = false
 }
 
+/// What an operator's command changes about one member.
+enum MemberChange {
+    case remove
+    case promoteVoter
+    case demoteVoter
+    case reinitialize
+}
+
 /// The leader's handling of an operator's commands to remove a member, change its vote, or clone it again
 /// (protocol: Joining and voters). A refused command changes nothing, and its answer gives the reason.
 extension Node {
+    /// Refuses the `change`, or proposes the cluster document that begins it.
+    mutating func handle(_ change: MemberChange, of member: MemberID, _ document: ClusterDocument) -> CommandAnswer {
+        switch change {
+        case .remove: judgeRemoval(of: member, document)
+        case .promoteVoter: judgeVote(for: member, document)
+        case .demoteVoter: judgeVoteTaken(from: member, document)
+        case .reinitialize: judgeReinit(of: member, document)
+        }
+    }
+
     /// The answer to a command, and the new cluster document (the cluster's shared state) to propose through
     /// Raft. `next` is nil if the command changes nothing.
     private typealias Plan = (answer: CommandAnswer, next: ClusterDocument?)
@@ -22,29 +40,23 @@ extension Node {
         // The primary only has to be configured, and need not admit clients yet. Clients may be waiting for
         // synchronous standbys that only a membership change can provide.
         if !isConfigured {
-            return Node.notNow("the leader \(me) does not accept writes as primary yet")
+            return CommandAnswer.notNow("the leader \(me) does not accept writes as primary yet")
         }
-        if switchover.isRunning { return Node.notNow("a switchover is under way") }
+        if switchover.isRunning { return CommandAnswer.notNow("a switchover is under way") }
         return changeUnderWay(in: document, canPropose: raft.canPropose)
-    }
-
-    /// Returns the message that refuses a change because of a temporary obstacle, and asks the operator to
-    /// retry later.
-    static func notNow(_ obstacle: String) -> String {
-        "this change can't be made now, because \(obstacle). Try again later"
     }
 
     /// Returns a message if `document` shows that another change is in progress, and nil otherwise. These are
     /// the checks of `changesBlocked` that any member can make, not only the leader.
     private func changeUnderWay(in document: ClusterDocument, canPropose: Bool = true) -> String? {
-        if document.switchover != nil { return Node.notNow("a switchover is under way") }
+        if document.switchover != nil { return CommandAnswer.notNow("a switchover is under way") }
         if let phase = document.upgrade?.phase, phase.isUndecided || phase.holdsClients {
-            return Node.notNow("an upgrade is under way")
+            return CommandAnswer.notNow("an upgrade is under way")
         }
         if document.isChangingVoters || !canPropose {
-            return Node.notNow("another change of the cluster's configuration is still in progress")
+            return CommandAnswer.notNow("another change of the cluster's configuration is still in progress")
         }
-        return document.members.first(where: \.isLeaving).map { Node.notNow("\($0.id) is being removed") }
+        return document.members.first(where: \.isLeaving).map { CommandAnswer.notNow("\($0.id) is being removed") }
     }
 
     func isDocumentChanging(_ document: ClusterDocument) -> Bool {
@@ -194,7 +206,7 @@ extension Node {
         if member == document.upgrade?.reserve, let reason = document.unfinishedUpgrade {
             return .refused(reason)
         }
-        guard let heard = member == me ? ownReport() : report(of: member)?.report, isReachable(member) else {
+        guard let heard = member == me ? ownReport() : peers.report(of: member)?.report, isReachable(member) else {
             return .refused("\(member) is not reachable: start it first")
         }
         if [.cloning, .rewinding, .joining].contains(heard.dataState), heard.state != .failed {
@@ -223,7 +235,7 @@ extension Node {
     private func refusalToVote(_ member: Member) -> CommandAnswer? {
         let opening = "\(member.id) was not made a voter, because"
         if member.kind == .witness, isReachable(member.id) { return nil }
-        guard isReachable(member.id), let heard = report(of: member.id)?.report else {
+        guard isReachable(member.id), let heard = peers.report(of: member.id)?.report else {
             return .refused("\(opening) it is not reachable")
         }
         if heard.dataState != .valid {
@@ -266,5 +278,13 @@ extension ClusterDocument {
 
     fileprivate func refusal(ofStranger name: MemberID) -> CommandAnswer {
         .refused("\(name) is not a member; the members are \(members.map(\.id.name).joined(separator: ", "))")
+    }
+}
+
+extension CommandAnswer {
+    /// Returns the message that refuses a change because of a temporary obstacle, and asks the operator to
+    /// retry later.
+    static func notNow(_ obstacle: String) -> String {
+        "this change can't be made now, because \(obstacle). Try again later"
     }
 }

@@ -157,21 +157,31 @@ extension Node {
                 isReachable(member.id)
             else { return false }
             if member.kind == .witness || member.id == leader ?? me || !needingData { return true }
-            guard let heard = member.id == me ? ownReport() : report(of: member.id)?.report else {
+            guard let heard = member.id == me ? ownReport() : peers.report(of: member.id)?.report else {
                 return false
             }
             return heard.dataState == .valid && heard.streaming
         }
-        return able.sorted { (uselessness($0), $0.id) < (uselessness($1), $1.id) }.map(\.id)
+        return able.sorted { ($0.voterRank, $0.id) < ($1.voterRank, $1.id) }.map(\.id)
     }
 
+    /// The voters with which to finish a Raft joint configuration, or nil if no change of voters is in
+    /// progress. Normally these are the new voters. They are the previous voters if a vote was lent to a
+    /// switchover target that is not going to become the primary.
+    var concludedVoters: [MemberID]? {
+        guard let document, let next = document.voters.next else { return nil }
+        guard let loan = document.loan else { return next }
+        let lent = next == loan.before ? document.voters.current : next
+        return switchover.run?.target == loan.target || document.isLoanKept ? lent : loan.before
+    }
+}
+
+extension Member {
     /// Returns the member's rank as a candidate for a vote, from 0 to 3. A member with a lower rank is
     /// preferred.
-    func uselessness(_ member: Member) -> Int {
-        if member.ballot == .preferred { return 0 }
-        if !member.neverLeads { return 1 }
-        return member.kind == .data ? 2 : 3
+    var voterRank: Int {
+        if ballot == .preferred { return 0 }
+        if !neverLeads { return 1 }
+        return kind == .data ? 2 : 3
     }
-
-    var isAlone: Bool { document?.voters.all == [me] }
 }

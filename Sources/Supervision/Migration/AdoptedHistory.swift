@@ -40,10 +40,6 @@ extension ClusterDocument {
         maximumTimeline = timeline
     }
 
-    /// Returns whether `lineage` is the timeline on which the cluster started, as opposed to a timeline that
-    /// the cluster created by promoting a member.
-    func isFirst(_ lineage: Lineage) -> Bool { lineage.parent.flatMap(self.lineage)?.epoch ?? 0 == 0 }
-
     /// Returns the timeline switches in an adopted standby's history (`forks`) that are not in the cluster's
     /// history, or nil if there are none. A switch to a timeline number that the cluster also uses is
     /// included if its parent timeline or LSN differs.

@@ -9,7 +9,7 @@ extension Rule {
         name: "announce-release",
         why: "The cluster is being released. The leader's agent exits only after Postgres has stopped "
             + "on all reachable members.",
-        applies: { $0.isReleased && $0.isLeader && !$0.isAlive && !$0.membersStillRunning.isEmpty },
+        applies: { $0.view.isReleased && $0.isLeader && !$0.fence.isAlive && !$0.membersStillRunning.isEmpty },
         action: { node in
             let names = node.membersStillRunning.map(\.name).joined(separator: ", ")
             return .wait("the cluster is released: waiting for \(names) to stop")
@@ -17,13 +17,9 @@ extension Rule {
 }
 
 extension Node {
-    /// Whether an operator has released the cluster from Matriarch's control. After the release, no agent
-    /// starts or promotes Postgres, and the cluster's shared state no longer changes.
-    public var isReleased: Bool { view.isReleased }
-
     fileprivate var membersStillRunning: [MemberID] {
         document?.members.map(\.id).filter { member in
-            member != me && isReachable(member) && report(of: member)?.report.state != .stopped
+            member != me && isReachable(member) && peers.report(of: member)?.report.state != .stopped
         } ?? []
     }
 
@@ -31,7 +27,7 @@ extension Node {
         if let reason = changesBlocked(document) { return .tryAgain(reason) }
         if let reason = document.unfinishedUpgrade { return .refused(reason) }
         guard isOpen, isClusterSettled else {
-            return .tryAgain(Node.notNow("the voters or the synchronous standbys are being changed"))
+            return .tryAgain(CommandAnswer.notNow("the voters or the synchronous standbys are being changed"))
         }
         let others = document.servers.filter { $0.id != me }
         if let refusal = refusalToEndPause(of: others.map(\.id)) { return refusal }
@@ -55,13 +51,13 @@ extension Node {
     }
 
     private func refusalToRelease(_ member: Member) -> CommandAnswer? {
-        guard isReachable(member.id), let report = report(of: member.id)?.report else {
+        guard isReachable(member.id), let report = peers.report(of: member.id)?.report else {
             return .refused(
                 "\(member.id) can't be reached: bring it back, or remove it if it is gone for good "
                     + "(`matriarch member remove \(member.id)`)")
         }
         if member.kind == .witness || report.dataState == .valid && report.streaming { return nil }
         let why = report.dataState == .valid ? "is not streaming" : report.dataState.condition
-        return .tryAgain(Node.notNow("\(member.id) \(why)"))
+        return .tryAgain(CommandAnswer.notNow("\(member.id) \(why)"))
     }
 }

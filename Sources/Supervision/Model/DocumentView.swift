@@ -159,3 +159,13 @@ extension ClusterDocument {
             isBorrowed: self.source != nil)
     }
 }
+
+extension DocumentView {
+    /// Returns a copy of the connection settings `upstream` that connects to `member` instead.
+    func redirecting(_ upstream: Upstream, to member: Member) -> Upstream {
+        var other = upstream
+        (other.member, other.address, other.port) = (member.id, member.address, member.postgresPort)
+        other.tls?.isOwnCertificate = security?.ownCertificates.contains(member.id) ?? false
+        return other
+    }
+}

@@ -168,4 +168,8 @@ extension ClusterDocument {
             lineages.remove(at: oldest)
         }
     }
+
+    /// Returns whether `lineage` is the timeline on which the cluster started, as opposed to a timeline that
+    /// the cluster created by promoting a member.
+    func isFirst(_ lineage: Lineage) -> Bool { lineage.parent.flatMap(self.lineage)?.epoch ?? 0 == 0 }
 }

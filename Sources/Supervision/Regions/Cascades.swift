@@ -57,7 +57,7 @@ extension Node {
     /// Returns whether `member` is a cascaded standby that is reachable, has valid data and is streaming.
     func streamsByCascade(_ member: MemberID) -> Bool {
         guard document?.cascades.contains(where: { $0.member == member }) == true, isReachable(member),
-            let heard = report(of: member)?.report
+            let heard = peers.report(of: member)?.report
         else { return false }
         return heard.dataState == .valid && heard.streaming
     }

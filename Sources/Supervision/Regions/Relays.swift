@@ -43,30 +43,6 @@ extension Node {
         leadership?.relays.look(atStarving: starving, now: now)
     }
 
-    /// Whether a move of the primary to another region began so recently that the standbys there may still be
-    /// switching from their relay to the primary. A standby switches once it has learned of the move and has
-    /// heard that the primary has at least as much WAL as the standby.
-    var isRegionReconnecting: Bool {
-        guard let run = switchover.run, let document, document.isMoving else { return false }
-        // A promotion removes all relays, so after a promotion every standby is still connecting to the
-        // new primary.
-        let isPromoted = leadership?.promotion.promoted != nil
-        guard isPromoted || document.relay(in: document.wantedRegion) != nil else { return false }
-        return now - run.startedAt <= .seconds(5) + raft.timings.heartbeat * 6
-    }
-
-    /// A standby in the target region of a region move that has not reconnected to the primary yet, and so
-    /// cannot become a voter yet; nil if there is none.
-    var reconnectingMember: MemberID? {
-        guard isRegionReconnecting, let document else { return nil }
-        return document.members.first { member in
-            guard member.region == document.wantedRegion, member.kind == .data, isReachable(member.id),
-                let heard = report(of: member.id)?.report, heard.dataState == .valid
-            else { return false }
-            return !heard.streaming || !isConnected(member.id)
-        }?.id
-    }
-
     /// The healthy standbys that should be streaming from a relay but are receiving no WAL. A standby with a
     /// large replay backlog is not included, because Postgres requests more WAL only after it has replayed
     /// the WAL that it has.
@@ -78,9 +54,9 @@ extension Node {
     }
 
     func isStarving(_ member: MemberID) -> Bool {
-        guard isReachable(member), let heard = report(of: member)?.report else { return false }
+        guard isReachable(member), let heard = peers.report(of: member)?.report else { return false }
         return heard.dataState == .valid && heard.rule == Rule.standby.name && !heard.streaming
-            && heard.isReplayHeld != true && heard.unreplayed < Node.readyLag
+            && heard.isReplayHeld != true && heard.unreplayed < Durability.readyLag
     }
 
     /// The list of relays after the next change, with a message for the event log; nil if no change is due.
@@ -125,7 +101,7 @@ extension Node {
     /// Returns nil if no standby qualifies, or if fewer than two have valid data, so that a relay would serve
     /// nobody.
     private func relayToBe(among members: [MemberID]) -> MemberID? {
-        let valid = members.filter { isReachable($0) && report(of: $0)?.report.dataState == .valid }
+        let valid = members.filter { isReachable($0) && peers.report(of: $0)?.report.dataState == .valid }
         guard valid.count > 1 else { return nil }
         let untagged = valid.filter { id in document?.member(id)?.replicatesFrom == nil }
         let places = untagged.filter(isThere).map { ($0, progress(of: $0)?.flushed ?? LSN(0)) }
@@ -133,6 +109,12 @@ extension Node {
     }
 
     private func isThere(_ member: MemberID) -> Bool { isReachable(member) && isConnected(member) }
+
+    /// Notes how the relays and the cascades are working, before the rules are evaluated.
+    mutating func watchRegions() {
+        watchRelays()
+        watchCascades()
+    }
 }
 
 /// Determines which member each standby streams from.

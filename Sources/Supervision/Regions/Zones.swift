@@ -70,7 +70,7 @@ extension Node {
         let current = document.voters.current
         let staying = current.filter { document.reasonNotToVote($0) == nil }
         func rank(_ id: MemberID) -> (Int, Int, Int, MemberID) {
-            let use = id == leader ? -1 : document.member(id).map(uselessness) ?? .max
+            let use = id == leader ? -1 : document.member(id)?.voterRank ?? .max
             return (use, isReachable(id) ? 0 : 1, current.contains(id) ? 0 : 1, id)
         }
         let pool = (staying + ableToVote(document, leader: leader)).sorted { rank($0) < rank($1) }

@@ -14,24 +14,16 @@ extension Node {
         guard let source = view.joiningUpstream else { return sourceUpstream }
         let failures = max(0, jobs.failureCount(of: .clone) - rejoin.damagedSources.count)
         if failures < Node.offerLimit, let standby = offeredStandby {
-            return redirecting(source, to: standby)
+            return view.redirecting(source, to: standby)
         }
         guard isDamagedSource(source.member) else { return source }
-        let standbys = soundStandbys.filter { report(of: $0.id)?.report.isReplayHeld != true }
-        let turns = standbys.map { redirecting(source, to: $0) } + [source]
+        let standbys = soundStandbys.filter { peers.report(of: $0.id)?.report.isReplayHeld != true }
+        let turns = standbys.map { view.redirecting(source, to: $0) } + [source]
         return turns[failures / Node.offerLimit % turns.count]
     }
 
     func isDamagedSource(_ member: MemberID) -> Bool {
         rejoin.hasJustMetDamage(in: member, at: now) || damage(of: member) != nil
-    }
-
-    /// Returns a copy of the connection settings `upstream` that connects to `member` instead.
-    func redirecting(_ upstream: Upstream, to member: Member) -> Upstream {
-        var other = upstream
-        (other.member, other.address, other.port) = (member.id, member.address, member.postgresPort)
-        other.tls?.isOwnCertificate = view.security?.ownCertificates.contains(member.id) ?? false
-        return other
     }
 
     /// A member tagged `clonefrom` whose first status report this agent is still waiting for, or nil if there
@@ -41,7 +33,7 @@ extension Node {
         guard let document, now - startedAt < raft.timings.lease, offeredStandby == nil else { return nil }
         return document.members.first { member in
             member.isOfferedForClones && member.id != me && member.id != document.primary?.member
-                && report(of: member.id) == nil
+                && peers.report(of: member.id) == nil
         }?.id
     }
 
@@ -50,7 +42,7 @@ extension Node {
     private var offeredStandby: Member? {
         guard let document, let primary = freshBeacon?.position else { return nil }
         return soundStandbys.first { member in
-            guard member.isOfferedForClones, let theirs = report(of: member.id)?.report.position else {
+            guard member.isOfferedForClones, let theirs = peers.report(of: member.id)?.report.position else {
                 return false
             }
             return theirs.lsn.behind(primary.lsn) <= document.maximumLagOnFailover
@@ -64,7 +56,7 @@ extension Node {
         let standbys = document.members.filter { member in
             guard member.id != me, isReachable(member.id), !isDamagedSource(member.id),
                 differences(of: member.id, from: document.primary?.member ?? member.id).isEmpty,
-                let heard = report(of: member.id)?.report
+                let heard = peers.report(of: member.id)?.report
             else { return false }
             return heard.dataState == .valid && heard.streaming
                 && heard.position?.timeline == primary.timeline

@@ -53,7 +53,7 @@ extension Rule {
         why: "This member waits until the cluster has a primary that accepts writes.",
         applies: { !$0.hasOpenLineage || $0.isPrimaryOnRecord },
         action: { node in
-            if node.isPrimaryOnRecord, node.hasOpenLineage, !node.isAlive {
+            if node.isPrimaryOnRecord, node.hasOpenLineage, !node.fence.isAlive {
                 return .wait(
                     "this member was the last primary, and waits for a leader election before it "
                         + "starts Postgres")
@@ -73,21 +73,21 @@ extension Rule {
     static let clone = Rule(
         name: "clone", why: "This member has no usable data, so it takes a base backup.",
         applies: {
-            $0.store.data.state == .cloning && !$0.isAlive && $0.mayTry(.clone) && $0.isSourceReachable
+            $0.store.data.state == .cloning && !$0.fence.isAlive && $0.mayTry(.clone) && $0.isSourceReachable
                 && $0.hasCloneTurn && $0.unheardOffer == nil
         },
         action: { node in node.clonePlan.map { .order(.clone($0)) } ?? .wait(nil) })
 
     static let stopForClone = Rule(
         name: "stop-for-clone", why: "Postgres must be stopped before a clone replaces its data directory.",
-        applies: { $0.store.data.state == .cloning && $0.isAlive },
+        applies: { $0.store.data.state == .cloning && $0.fence.isAlive },
         action: { .order(.stop(bound: $0.settings.stopTimeout)) })
 
     static let awaitClone = Rule(
         name: "await-clone",
         why: "A clone is waiting for a server to copy from, for its turn, or to retry after a failure.",
         applies: { $0.store.data.state == .cloning },
-        action: { .wait(($0.mayTry(.clone) ? nil : $0.failureText) ?? $0.cloneWait) })
+        action: { .wait(($0.mayTry(.clone) ? nil : $0.jobs.failureText) ?? $0.cloneWait) })
 
     static let markCloning = Rule(
         name: "mark-cloning",
@@ -97,12 +97,6 @@ extension Rule {
 }
 
 extension Node {
-    /// Whether the state file says that the data directory holds the valid data of a standby, and that nobody
-    /// promoted or started it by hand.
-    var isKnownStandby: Bool {
-        store.data.state == .valid && store.data.intent == .standby && store.data.isStray != true
-    }
-
     /// The data record to write to the state file before a clone. It includes the position where the old data
     /// diverged from the cluster's history, if that is known.
     var cloningRecord: DataRecord {
@@ -164,5 +158,39 @@ extension Node {
         space.full.dataGivenUp()
         self.record(record.state == .rewinding ? .rewinding : .cloning, .notice, "\(me): \(reason)")
         write(record)
+    }
+
+    /// Advice for the operator if no leader can be elected because a switchover changed the voters and was
+    /// then interrupted. Nil in any other situation.
+    var strandedByLoan: String? {
+        guard raft.leader == nil, let document = raft.hard.accepted?.document, let loan = document.loan
+        else { return nil }
+        if let home = loan.region, document.voters.isJoint, let region = document.member(loan.target)?.region
+        {
+            return "there is no leader, because a move of the primary between the regions \(home) and "
+                + "\(region) was interrupted. An election now needs a majority in each region. The "
+                + "move continues when the regions can reach each other. If one region is gone for "
+                + "good, use `matriarch quorum force`"
+        }
+        guard !document.voters.isMajority({ $0 != loan.target }) else { return nil }
+        return
+            "there is no leader, and none can be elected without \(loan.target): since a "
+            + "switchover made it a voter, every majority needs its vote. Bring \(loan.target) "
+            + "back. If it is gone for good, run `matriarch quorum force` on a surviving member"
+    }
+}
+
+extension Action {
+    /// Marks the data directory as needing a new clone or a rewind, and logs an event with the given reason.
+    static func giveUp(_ record: DataRecord, _ reason: String) -> Action {
+        .update { $0.giveUpData(record, because: reason) }
+    }
+}
+
+extension DataRecord {
+    /// Whether the state file says that the data directory holds the valid data of a standby, and that nobody
+    /// promoted or started it by hand.
+    var isKnownStandby: Bool {
+        state == .valid && intent == .standby && isStray != true
     }
 }

@@ -76,11 +76,11 @@ extension Node {
     /// The end of the local WAL for the comparison. While the standby is still replaying, this is an upper
     /// bound read from the WAL files. A comparison at that bound can prove that the WAL is the same, but not
     /// that it differs.
-    private var comparedEnd: Position? { walEnd ?? postgres.report?.endInFiles }
+    private var comparedEnd: Position? { postgres.walEnd ?? postgres.report?.endInFiles }
 
     fileprivate var comparisonPlan: WALComparisonPlan? {
         guard needsProof, hasPrimaryBeacon, let own = comparedEnd, let system = document?.systemIdentifier,
-            walEnd != nil || store.data.unproven != nil, !awaitsReplay,
+            postgres.walEnd != nil || store.data.unproven != nil, !awaitsReplay,
             let upstream = hasDiverged && isWorthRewinding
                 ? rewindSource : sourceUpstream ?? view.joiningUpstream
         else { return nil }
@@ -118,7 +118,7 @@ extension Node {
     /// cluster's leader is never discarded for this reason, because it may be the last copy of data that the
     /// source cluster has lost.
     fileprivate var historyMismatch: String? {
-        guard needsProof, walEnd != nil, let found = currentComparison, isOfThisHistory(found),
+        guard needsProof, postgres.walEnd != nil, let found = currentComparison, isOfThisHistory(found),
             store.data.state != .valid, !mayActOnNumbers, !found.hasAllOfTheirs
         else { return nil }
         let upstream = comparisonPlan?.upstream.member.name ?? "its upstream"
@@ -129,21 +129,6 @@ extension Node {
         }
         return "its WAL (ending at \(found.own)) differs from the WAL of \(upstream) although the timeline "
             + "number is the same. \(me) will be cloned again"
-    }
-
-    /// The message that explains why this leader of a standby cluster does not stream: the source cluster has
-    /// the expected timeline number but different WAL. Nil if no such mismatch was found.
-    var sourceMismatch: String? {
-        guard store.data.state == .valid, !isStreaming, let found = rejoin.comparison?.result,
-            found.isDifferent,
-            found.theirs.timeline == leadership?.source.last?.view.server?.position.timeline
-        else { return nil }
-        return
-            "its WAL differs from this cluster's WAL (ending at \(found.own)), although the "
-            + "timeline number is the same. Possible cause: the source was restored or replaced. Only "
-            + "if you no longer need this cluster's data, run `matriarch reinit \(me)`. That discards "
-            + "the data on all members, not only on "
-            + "\(me), and clones the source cluster again"
     }
 
     mutating func concludeComparison(_ plan: WALComparisonPlan, _ outcome: PostgresOutcome, begun: Instant) {

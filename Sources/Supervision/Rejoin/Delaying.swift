@@ -17,7 +17,7 @@ extension Rule {
         why: "A delayed standby that is to be promoted after `matriarch quorum force` replays all its "
             + "WAL without delay.",
         applies: { node in
-            node.isLastResort && node.postgres.state == .standby && node.isKeptBehind && !node.isReplayPaused
+            node.isLastResort && node.postgres.state == .standby && node.isKeptBehind && !node.postgres.isReplayPaused
                 && node.postgres.applied?.replayDelay != .zero && node.jobs.background == nil
                 && node.mayTry(.configure)
         },
@@ -27,7 +27,7 @@ extension Rule {
         name: "await-delay",
         why: "A delayed or paused standby connects to its upstream server only after it has replayed "
             + "its local WAL.",
-        applies: { ($0.isWorkingOffDelay || $0.isReplayPaused) && $0.postgres.report?.gate == .closed },
+        applies: { ($0.isWorkingOffDelay || $0.postgres.isReplayPaused) && $0.postgres.report?.gate == .closed },
         action: { node in
             guard Rule.configureStandby.applies(node) else {
                 return .wait(node.postgres.report?.unpromotable)
@@ -75,10 +75,14 @@ extension Node {
     /// paused replay can't pass that point.
     fileprivate var isHeadingPastFork: Bool {
         guard isWorkingOffDelay, hasKnownHistory, hasPrimaryBeacon, let report = postgres.report,
-            report.gate == .closed, !isReplayPaused,
+            report.gate == .closed, !postgres.isReplayPaused,
             postgres.startedFor != view.primary?.timeline
         else { return false }
         if report.settled != nil { return awaitsReplay }
         return report.position.flatMap { document?.standing(of: $0) } == .ancestor
     }
+
+    /// The replay delay that Postgres should have as a standby; nil if it is not a delayed standby. The delay
+    /// is zero when this member is the last one that can be promoted.
+    var replayDelayToApply: Duration? { isLastResort ? .zero : replayDelay }
 }

@@ -33,7 +33,7 @@ extension Node {
         guard store.data.state == .joining, let end = postgres.report?.endInFiles, isSourceReachable,
             let source = view.joiningUpstream, let newest = freshBeacon?.position, !view.followsSource,
             end.timeline == source.timeline, store.data.isStray != true, store.data.unproven == nil,
-            !isOnLostBranch(end),
+            !store.data.isOnLostBranch(end),
             isWorkingOffBacklog, !space.isSaving, mayTry(.fetchWAL),
             let oldest = freshBeacon?.slots?.oldestLog
         else { return nil }

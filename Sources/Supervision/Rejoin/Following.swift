@@ -9,7 +9,7 @@ extension Rule {
     static let awaitStandby = Rule(
         name: "await-standby", why: "Postgres must be running as a standby before it can follow the primary.",
         applies: { $0.postgres.state != .standby },
-        action: { node in .wait(node.failureText ?? node.postgresCondition) })
+        action: { node in .wait(node.jobs.failureText ?? node.postgresCondition) })
 
     static let closeGate = Rule(
         name: "close-gate",
@@ -21,7 +21,7 @@ extension Rule {
         },
         action: { node in
             node.mayTry(.freeze)
-                ? .order(.freeze) : .wait(node.failureText ?? "the walreceiver is being stopped")
+                ? .order(.freeze) : .wait(node.jobs.failureText ?? "the walreceiver is being stopped")
         })
 
     static let awaitSettled = Rule(
@@ -139,34 +139,15 @@ extension Rule {
         applies: { _ in true },
         action: { node in
             if node.postgres.report?.streaming != true, !node.isWorkingOffDelay {
-                let advice = node.postgres.report?.unpromotable == nil ? Node.fullDiskAdvice : ""
-                let wait = node.sourceWait ?? node.replayText ?? "not streaming yet"
-                return .wait(node.hasFullDisk ? "its disk is full" + advice : wait)
+                let advice = node.postgres.report?.unpromotable == nil ? FullStandby.fullDiskAdvice : ""
+                let wait = node.sourceWait ?? node.replay.replayText ?? "not streaming yet"
+                return .wait(node.health.hasFullDisk ? "its disk is full" + advice : wait)
             }
             return .wait(node.store.data.state == .joining ? "catching up" : nil)
         })
 }
 
 extension Node {
-    /// Whether the data directory is in a state in which the agent may start Postgres as a standby.
-    var hasUsableData: Bool {
-        guard store.data.state == .valid || store.data.state == .joining, postgres.report?.unusable == nil,
-            postgres.report?.isTorn != true, !holdsOtherSystem
-        else { return false }
-        return !waitsToReopen
-    }
-
-    /// Whether this member was the last primary and may be about to start as the primary again, without a
-    /// promotion. While that is possible, the agent does not start Postgres as a standby.
-    private var waitsToReopen: Bool {
-        guard isPrimaryOnRecord, hasOpenLineage, let primary = view.primary,
-            store.data.frozenTerm <= primary.epoch, isSureOfItsWAL, unfit == nil
-        else { return false }
-        if raft.leader == me { return canReopen || !raft.canPropose }
-        if isPaused { return true }
-        return raft.leader == nil && now - max(raft.lastHeard, startedAt) < raft.timings.promise * 3
-    }
-
     /// Whether the standby already follows the desired member and timeline. If so, its application name or
     /// the upstream address can be changed without first stopping replication to check the end of the local
     /// WAL.
@@ -184,7 +165,7 @@ extension Node {
     /// attempt to stream has failed, because the local WAL may extend beyond the replay position.
     var isWALRemoved: Bool {
         health.isCutOff && postgres.report?.gate == .closed && missingWAL != nil && isSourceReachable
-            && !isReplayPaused
+            && !postgres.isReplayPaused
     }
 
     /// The LSN of the primary's oldest WAL, if this standby is not streaming and its local WAL ends before
@@ -224,24 +205,6 @@ extension Node {
         else { return false }
         return position.lsn >= mark.position.lsn
     }
-
-    /// Records whether this standby follows a running primary but receives no WAL. The standby must detect
-    /// this itself, because no other member can see that a wrong password or the primary's pg_hba.conf blocks
-    /// its connection.
-    mutating func watchStream() {
-        let isMissed =
-            postgres.state == .standby && postgres.followed != nil && !isHeldFrozen && hasPrimaryBeacon
-            && (freshBeacon?.opened == true || view.followsSource && !isLeader)
-            && postgres.report?.streaming == false && !isWorkingOffDelay && !isWorkingOffBacklog
-        health.observeStream(isMissed: isMissed, isStreaming: isStreaming, at: now)
-    }
-
-    var missedStream: String? {
-        guard health.isCutOff, !isLeader, !isWorkingOffDelay else { return nil }
-        return "this standby receives no WAL, although \(view.primary?.member.name ?? "the primary") is up"
-    }
-
-    public var isStreaming: Bool { postgres.report?.streaming ?? false }
 
     /// The server from which this standby should stream and the application name that it should use, or nil
     /// if no upstream server is known.

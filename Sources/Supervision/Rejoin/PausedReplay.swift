@@ -11,18 +11,16 @@ extension Rule {
             + "started with replay paused.",
         applies: { node in
             node.postgres.state == .standby && node.postgres.report?.wasStartedPaused == true
-                && !node.isReplayPaused && node.armedEpoch == nil && node.mayTry(.stop)
+                && !node.postgres.isReplayPaused && node.fence.armedEpoch == nil && node.mayTry(.stop)
         },
         action: { .order(.stop(bound: $0.settings.stopTimeout)) })
 }
 
 extension Node {
-    var isReplayPaused: Bool { postgres.report?.isReplayPaused == true }
-
     /// Returns a refusal if WAL replay is paused on any of `members`, and nil otherwise. Commands that would
     /// replace the data of these members, or make them replay WAL, call this first.
     func refusalToEndPause(of members: [MemberID]) -> CommandAnswer? {
-        members.first { $0 == me ? isReplayPaused : report(of: $0)?.report.isReplayPaused == true }.map {
+        members.first { $0 == me ? postgres.isReplayPaused : peers.report(of: $0)?.report.isReplayPaused == true }.map {
             .refused("WAL replay is paused on \($0): first run pg_wal_replay_resume() on \($0)")
         }
     }

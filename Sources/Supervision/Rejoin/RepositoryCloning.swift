@@ -42,7 +42,7 @@ extension Rule {
                 record.state = .joining
                 return .write(record)
             }
-            guard node.mayTry(.fetchWAL), let plan = node.walFetchPlan else { return .wait(node.failureText) }
+            guard node.mayTry(.fetchWAL), let plan = node.walFetchPlan else { return .wait(node.jobs.failureText) }
             return .order(.fetchWAL(plan))
         })
 }
@@ -67,7 +67,7 @@ extension Node {
     }
 
     fileprivate var walFetchPlan: WALFetchPlan? {
-        guard let source = view.joiningUpstream, let end = walEnd, let oldest = missingWAL
+        guard let source = view.joiningUpstream, let end = postgres.walEnd, let oldest = missingWAL
         else {
             return nil
         }

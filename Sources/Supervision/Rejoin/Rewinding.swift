@@ -5,7 +5,7 @@ import Consensus
 extension Rule {
     static let stopForRewind = Rule(
         name: "stop-for-rewind", why: "pg_rewind needs a data directory that was shut down cleanly.",
-        applies: { $0.store.data.state == .rewinding && $0.rejoin.isRewindAhead && $0.isAlive },
+        applies: { $0.store.data.state == .rewinding && $0.rejoin.isRewindAhead && $0.fence.isAlive },
         action: { .order(.stop(bound: $0.settings.stopTimeout, isPatient: true)) })
 
     static let rewind = Rule(
@@ -38,7 +38,7 @@ extension Rule {
         why: "This member's WAL diverged from the primary's timeline, so its data is rewound.",
         applies: { $0.hasDiverged && $0.isWorthRewinding },
         action: { node in
-            guard node.mayTry(.rewind) else { return .wait(node.failureText) }
+            guard node.mayTry(.rewind) else { return .wait(node.jobs.failureText) }
             guard node.hasCheckpointedSource else {
                 return .wait(
                     "waiting for the primary's first checkpoint on its timeline, which pg_rewind needs")
@@ -65,7 +65,7 @@ extension Rule {
                 : "pg_rewind can't be used in a standby cluster that was not demoted from a primary cluster"
             return .giveUp(
                 node.cloningRecord,
-                "its WAL, which ends at \(node.walEnd?.description ?? ""), has diverged from the "
+                "its WAL, which ends at \(node.postgres.walEnd?.description ?? ""), has diverged from the "
                     + "cluster's history, and \(reason ?? otherwise). Its data will be cloned again"
             )
         })
@@ -79,25 +79,14 @@ extension Node {
     /// Whether the local WAL contains records that are not part of the cluster's history. This is decided
     /// only while the gate is closed, which means that the walreceiver can't connect and the WAL can't grow.
     var hasDiverged: Bool {
-        guard postgres.report?.gate == .closed, let end = walEnd, let document, !isPastSourceHistory else {
+        guard postgres.report?.gate == .closed, let end = postgres.walEnd, let document, !isPastSourceHistory else {
             return false
         }
-        if store.data.isStray == true || isOnLostBranch(end) { return true }
+        if store.data.isStray == true || store.data.isOnLostBranch(end) { return true }
         switch document.standing(of: end) {
         case .diverged, .unknown: return true
         case .current, .ancestor: return false
         }
-    }
-
-    /// The end of the local WAL without a trailing partial record, or nil while the end is not known. A
-    /// partial record belongs to no history: the old primary died while sending it, and the next primary
-    /// never received the rest.
-    var walEnd: Position? {
-        guard let settled = postgres.report?.settled else { return nil }
-        guard postgres.report?.hasReplayedAll == true, let whole = postgres.report?.replayed else {
-            return settled
-        }
-        return Position(timeline: settled.timeline, lsn: min(whole, settled.lsn))
     }
 
     /// Whether the agent must wait for replay before it knows if the local WAL has diverged. The local WAL
@@ -116,7 +105,7 @@ extension Node {
     /// nil for data that was promoted or started by hand, whose WAL only appears to be on one of the
     /// cluster's timelines.
     var divergence: Divergence? {
-        guard store.data.isStray != true, let walEnd else { return nil }
+        guard store.data.isStray != true, let walEnd = postgres.walEnd else { return nil }
         return document?.divergence(of: walEnd, knowing: store.data.lostBranches ?? [])
     }
 
@@ -131,7 +120,7 @@ extension Node {
         }
         // Postgres distinguishes histories only by timeline number. So WAL on an abandoned branch can't be
         // rewound if the cluster's history uses the same timeline number.
-        return !isOnLostBranch(divergence.end) || document?.lineage(divergence.end.timeline) == nil
+        return !store.data.isOnLostBranch(divergence.end) || document?.lineage(divergence.end.timeline) == nil
     }
 
     var rewindingRecord: DataRecord {
@@ -162,7 +151,7 @@ extension Node {
             let divergence = document.divergence(of: end, knowing: store.data.lostBranches ?? [])
         else { return nil }
         let others = document.members.filter { $0.kind == .data && $0.id != me && $0.id != source.member }
-        let siblings = view.followsSource ? [] : others.map { redirecting(source, to: $0) }
+        let siblings = view.followsSource ? [] : others.map { view.redirecting(source, to: $0) }
         return RewindPlan(
             member: me, source: source, siblings: siblings, repositories: repositoriesToRead,
             systemIdentifier: system, divergence: divergence)

@@ -34,10 +34,10 @@ extension Node {
     /// refused (protocol: Security). The primary need not be accepting clients, because a wrong rule or
     /// password may be the very reason why it is not.
     mutating func judgeSecurity(_ change: SecurityChange, _ document: ClusterDocument) -> CommandAnswer {
-        if switchover.isRunning { return .tryAgain(Node.notNow("a switchover is under way")) }
+        if switchover.isRunning { return .tryAgain(CommandAnswer.notNow("a switchover is under way")) }
         if !raft.canPropose {
             return .tryAgain(
-                Node.notNow("another change of the cluster's configuration is still in progress"))
+                CommandAnswer.notNow("another change of the cluster's configuration is still in progress"))
         }
         let next = changed(document, by: change)
         if next == document { return CommandAnswer(verdict: .accepted, lines: ["nothing had to be changed"]) }
@@ -81,7 +81,7 @@ extension Node {
     /// cluster has never had a security or backup configuration.
     func olderAgentRefusal(_ document: ClusterDocument) -> CommandAnswer? {
         for member in document.servers.map(\.id) where member != me {
-            guard let report = report(of: member)?.report else {
+            guard let report = peers.report(of: member)?.report else {
                 if document.security != nil || document.backup != nil { continue }
                 return .tryAgain(
                     "this change can't be made now: \(member) can't be reached, so it is unknown "

@@ -67,11 +67,11 @@ extension Node {
         if view.isWitness { return security.revision }
         if let applied = postgres.applied { return applied.security?.revision ?? 0 }
         let isStarting = [.startPrimary, .startStandby].contains(jobs.foreground?.order.kind)
-        return fence.report != nil && !isAlive && !isStarting ? security.revision : 0
+        return fence.report != nil && !fence.isAlive && !isStarting ? security.revision : 0
     }
 
     func securityRevision(of member: MemberID) -> Int {
-        member == me ? securityRevision : report(of: member)?.report.securityRevision ?? 0
+        member == me ? securityRevision : peers.report(of: member)?.report.securityRevision ?? 0
     }
 
     /// The security configuration in the newest Raft entry that this node has accepted, even if that entry is
@@ -118,7 +118,7 @@ extension Node {
         else { return holders }
         return holders.filter { member in
             guard member != me else { return false }
-            guard let report = report(of: member)?.report, report.streaming, let replayed = report.replayed
+            guard let report = peers.report(of: member)?.report, report.streaming, let replayed = report.replayed
             else { return true }
             return report.position?.timeline != mark.timeline || replayed < mark.lsn
         }
@@ -127,7 +127,7 @@ extension Node {
     /// Returns whether the member's Postgres presents a certificate that the operator supplied instead of the
     /// built-in certificate. Returns nil if that is unknown.
     func showsOwnCertificate(_ member: MemberID) -> Bool? {
-        member == me ? postgres.report?.showsOwnCertificate : report(of: member)?.report.showsOwnCertificate
+        member == me ? postgres.report?.showsOwnCertificate : peers.report(of: member)?.report.showsOwnCertificate
     }
 
     fileprivate var nextOwnCertificates: [MemberID]? {

@@ -103,9 +103,9 @@ extension Node {
     /// what keeps the primary from starting.
     private func settingsBlocked(_ change: SettingsChange, _ document: ClusterDocument) -> String? {
         if change.isOfPostgres {
-            if switchover.isRunning { return Node.notNow("a switchover is under way") }
+            if switchover.isRunning { return CommandAnswer.notNow("a switchover is under way") }
             if !raft.canPropose {
-                return Node.notNow("another change of the cluster's configuration is still in progress")
+                return CommandAnswer.notNow("another change of the cluster's configuration is still in progress")
             }
         } else {
             if let reason = changesBlocked(document) { return reason }
@@ -129,7 +129,7 @@ extension Node {
             .contains { $0.isChanged(by: change) }
         guard isNew || change.leaseMilliseconds != nil else { return nil }
         let absent = document.servers.map(\.id).filter { member in
-            member != me && (report(of: member) == nil || isLonger && !isReachable(member))
+            member != me && (peers.report(of: member) == nil || isLonger && !isReachable(member))
         }
         guard let first = absent.first else { return nil }
         let names = absent.map(\.name).joined(separator: ", ")
@@ -143,7 +143,7 @@ extension Node {
     /// is known.
     var mixedVersions: String? {
         for member in document?.servers.map(\.id) ?? [] {
-            let version = report(of: member)?.report.agentVersion ?? settings.agentVersion
+            let version = peers.report(of: member)?.report.agentVersion ?? settings.agentVersion
             guard version == settings.agentVersion else {
                 return "\(member) runs matriarchd \(version), but \(me) runs \(settings.agentVersion): "
                     + "first upgrade all members to the same version"

@@ -57,7 +57,7 @@ extension Node {
         slotOwners.map { owner in
             // A member whose data is not valid yet always streams from the primary, never from a cascading
             // standby (relay).
-            let isValid = report(of: owner.id)?.report.dataState == .valid
+            let isValid = peers.report(of: owner.id)?.report.dataState == .valid
             let relay = isValid ? document?.relay(for: owner)?.id : nil
             let source = relay ?? document?.primary?.member
             return SlotGoal(
@@ -72,7 +72,7 @@ extension Node {
     private func reached(by sibling: MemberID) -> LSN? {
         guard let mine = postgres.report?.position,
             let replayed = postgres.report?.replayed ?? postgres.report?.position?.lsn,
-            let heard = report(of: sibling)?.report,
+            let heard = peers.report(of: sibling)?.report,
             let theirs = heard.dataState == .joining ? heard.endInFiles ?? heard.position : heard.position,
             theirs.timeline == mine.timeline
         else { return nil }

@@ -71,7 +71,7 @@ extension Node {
     /// The names of the slots that have been missing on this standby for long enough to justify a restart of
     /// Postgres. Empty while the standby may not fetch slots, for example because it is not streaming.
     fileprivate var slotsToLoad: [String] {
-        guard primarySlots != nil, postgres.report?.streaming == true, !isPaused, !isReplayPaused,
+        guard primarySlots != nil, postgres.report?.streaming == true, !isPaused, !postgres.isReplayPaused,
             mayTry(.fetchSlots),
             now >= slots.nextFetch
         else { return [] }
@@ -80,7 +80,7 @@ extension Node {
 
     /// Whether this standby asks the primary for permission to restart Postgres in order to load slot copies.
     /// The request lasts until the copies are loaded.
-    var asksToLoadSlots: Bool { !slotsToLoad.isEmpty || !slots.fetched.isEmpty && !isReplayPaused }
+    var asksToLoadSlots: Bool { !slotsToLoad.isEmpty || !slots.fetched.isEmpty && !postgres.isReplayPaused }
 
     /// Whether slot maintenance should run at its short interval, because slots have changed or some
     /// standby's copies are not yet up to date.
@@ -113,7 +113,7 @@ extension Node {
             document.switchover == nil, !switchover.isRunning, !isPaused, !document.isUpgradeUndecided
         else { return nil }
         let heard = document.members.filter { $0.id != me && document.carriesSlots($0) }.compactMap {
-            isReachable($0.id) ? report(of: $0.id) : nil
+            isReachable($0.id) ? peers.report(of: $0.id) : nil
         }
         let able = heard.filter { $0.report.dataState == .valid }
         guard able.allSatisfy(\.report.streaming) else { return nil }
@@ -122,7 +122,7 @@ extension Node {
 
     fileprivate var mayLoadSlots: Bool {
         freshBeacon?.slotLoader == me && document?.switchover == nil && jobs.background == nil
-            && document?.isUpgradeUndecided != true && !isReplayPaused
+            && document?.isUpgradeUndecided != true && !postgres.isReplayPaused
     }
 
     /// The work for the next run of slot maintenance. It is computed from the primary's latest slot list and

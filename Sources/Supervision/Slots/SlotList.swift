@@ -128,7 +128,7 @@ extension Node {
         guard !own.logical.isEmpty, let document else { return whole }
         let isKnown = document.members.allSatisfy { member in
             member.id == me || !isReachable(member.id)
-                || report(of: member.id)?.report.heardSlots == whole.revision
+                || peers.report(of: member.id)?.report.heardSlots == whole.revision
         }
         guard isKnown else { return whole }
         // The brief report has no `era`, so that an agent of release 0.2 ignores the report and does not
@@ -157,6 +157,20 @@ extension Node {
     var slotsToInherit: SlotList? {
         guard let list = slots.heard, list.timeline == postgres.report?.position?.timeline else { return nil }
         return list.without(slots.replaced)
+    }
+
+    /// Adds the leader's replication slots to its heartbeat, and names the standby that may restart to load or
+    /// release slots.
+    func addSlots(to beacon: inout Beacon) {
+        if writesAsPrimary {
+            beacon.slots = slotsToTell
+            beacon.slotLoader = slotLoader
+        }
+        if servesStandbyCluster {
+            beacon.slots = slots.own
+            beacon.slotLoader = slotReleaser
+        }
+        if switchover.finalOnRelease != nil { beacon.slots = finalSlots }
     }
 }
 

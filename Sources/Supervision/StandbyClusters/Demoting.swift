@@ -20,7 +20,7 @@ extension Rule {
         name: "stop-for-demotion",
         why: "The primary is shut down cleanly for the demotion, so that all its remaining WAL "
             + "reaches the other site.",
-        applies: { $0.view.isDemoting && $0.isAlive && $0.armedEpoch != nil },
+        applies: { $0.view.isDemoting && $0.fence.isAlive && $0.fence.armedEpoch != nil },
         action: { node in
             .order(
                 .stop(
@@ -38,7 +38,7 @@ extension Rule {
             var survey = SourceSurvey(
                 hosts: login.hosts.map { document.upstream(at: $0, as: login) },
                 systemIdentifier: document.systemIdentifier)
-            (survey.purpose, survey.own) = (.demotion, node.walEnd ?? node.postgres.report?.position)
+            (survey.purpose, survey.own) = (.demotion, node.postgres.walEnd ?? node.postgres.report?.position)
             survey.isOwnWriting = node.postgres.state == .primary
             return .order(.surveySource(survey))
         })
@@ -47,8 +47,8 @@ extension Rule {
         name: "begin-following",
         why: "The other site was promoted, so this demoted cluster starts to follow it.",
         applies: { node in
-            node.promotedSource != nil && node.raft.canPropose && node.armedEpoch == nil
-                && (!node.isAlive || !node.isPrimaryOnRecord || node.postgres.state == .standby)
+            node.promotedSource != nil && node.raft.canPropose && node.fence.armedEpoch == nil
+                && (!node.fence.isAlive || !node.isPrimaryOnRecord || node.postgres.state == .standby)
         },
         action: { node in
             guard let server = node.promotedSource, var document = node.document else { return .wait(nil) }

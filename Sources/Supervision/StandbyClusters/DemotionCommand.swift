@@ -142,7 +142,7 @@ extension Node {
         // Only the last primary knows where the cluster's WAL ends, and only while no member is allowed to
         // start accepting writes.
         let isEndKnown =
-            isPrimaryOnRecord && sourceRefusal != nil && walEnd != nil && comparison?.own == walEnd
+            isPrimaryOnRecord && sourceRefusal != nil && postgres.walEnd != nil && comparison?.own == postgres.walEnd
         if isEndKnown, comparison?.hasAllOfOwn == true { return nil }
         let fate =
             "those writes are discarded when this cluster follows that site. Each member saves "
@@ -236,7 +236,7 @@ extension Node {
         guard let primary = document.primary?.member, let leadership, leadership.source.last != nil,
             promotedSource == nil
         else { return .tryAgain(decision.reason ?? "checking the state of the other site") }
-        let told = primary == me ? ownReport() : isReachable(primary) ? report(of: primary)?.report : nil
+        let told = primary == me ? ownReport() : isReachable(primary) ? peers.report(of: primary)?.report : nil
         guard
             told.map({ $0.rule == Rule.awaitSource.name })
                 ?? (now - leadership.startedAt >= raft.timings.lease)

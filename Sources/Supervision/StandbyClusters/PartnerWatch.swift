@@ -78,13 +78,13 @@ extension Node {
     /// The check is needed because a `standby_source` that is left over from before a promotion does not
     /// block writes by itself.
     var checksForSuccessor: Bool {
-        settings.source != nil && peers.openBeacon == nil && !postgres.wasPrimary && armedEpoch == nil
+        settings.source != nil && peers.openBeacon == nil && !postgres.wasPrimary && fence.armedEpoch == nil
             && !view.isWitness && document.map { $0.source == nil && $0.demotion == nil } == true
             && document?.systemIdentifier != nil
     }
 
     fileprivate var isPartnerDue: Bool {
-        guard settings.source != nil || view.hasPartner, jobs.partner == nil,
+        guard settings.source != nil || view.hasPartner, jobs[.partner] == nil,
             partner.askedAt.map({ now - $0 >= PartnerWatch.interval }) ?? true
         else { return false }
         return isOpen || checksForSuccessor && !namesUnfollowedSource

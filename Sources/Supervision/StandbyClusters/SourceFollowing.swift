@@ -12,7 +12,7 @@ extension Rule {
             (node.followsSourceAsLeader || node.leavesFromUnknownTimeline) && node.jobs.checkpoint == nil
                 && node.mayTry(.surveySource)
                 && node.nextSourceRecord == nil
-                && node.leadership?.source.isDue(isStreaming: node.isStreaming, at: node.now) == true
+                && node.leadership?.source.isDue(isStreaming: node.postgres.isStreaming, at: node.now) == true
         },
         action: { node in
             guard let document = node.document else { return .wait(nil) }
@@ -80,13 +80,13 @@ extension Node {
             && !holdsLostBranch
     }
 
-    fileprivate var hasFailedAsHead: Bool { postgresFailure != nil || hang != nil || unwrittenReason != nil }
+    fileprivate var hasFailedAsHead: Bool { postgresFailure != nil || hang != nil || store.unwrittenReason != nil }
 
     /// A reachable voter with valid data that could take over as the leader of the standby cluster; nil if
     /// there is none.
     var nextHead: MemberID? {
         document?.voters.all.first { id in
-            guard id != me, isReachable(id), let theirs = report(of: id)?.report else { return false }
+            guard id != me, isReachable(id), let theirs = peers.report(of: id)?.report else { return false }
             return theirs.dataState == .valid && theirs.unfit == nil && theirs.state != .failed
                 && [nil, document?.systemIdentifier].contains(theirs.systemIdentifier)
                 && !failover.wasTransferred(to: id, within: raft.timings.lease * 10, at: now)
@@ -114,7 +114,7 @@ extension Node {
     /// Whether this standby has followed the source to a timeline that the leader has not yet recorded in the
     /// cluster state.
     var isPastSourceHistory: Bool {
-        view.followsSource && walEnd?.timeline ?? 0 > view.primary?.timeline ?? 0 && !holdsLostBranch
+        view.followsSource && postgres.walEnd?.timeline ?? 0 > view.primary?.timeline ?? 0 && !holdsLostBranch
     }
 
     /// Whether the leader's Postgres followed the source to a new timeline after `matriarch cluster promote`,
@@ -122,7 +122,7 @@ extension Node {
     /// timeline in the cluster state.
     fileprivate var leavesFromUnknownTimeline: Bool {
         guard isLeader, view.primary?.epoch == 0, document?.source?.end != nil, store.data.state == .valid,
-            let end = walEnd
+            let end = postgres.walEnd
         else { return false }
         return end.timeline > view.primary?.timeline ?? 0
     }
@@ -167,7 +167,7 @@ extension Node {
     private func recordingOwnTimeline(in document: ClusterDocument) -> (
         document: ClusterDocument, text: String
     )? {
-        guard var look = leadership?.source.last?.view, look.own?.timeline == walEnd?.timeline else {
+        guard var look = leadership?.source.last?.view, look.own?.timeline == postgres.walEnd?.timeline else {
             return nil
         }
         look.server = nil
@@ -264,7 +264,7 @@ extension Node {
             address: hosts.map(\.description).joined(separator: ","), slot: document.sourceSlot)
         guard isLeader else { return status }
         (status.streaming, status.lagBytes) = (
-            isStreaming && headsStandbyCluster, leadership?.source.last?.lagBytes
+            postgres.isStreaming && headsStandbyCluster, leadership?.source.last?.lagBytes
         )
         status.failure = (view.isDemoting ? demotionFailure : sourceFailure)?.bounded
         if otherSystemAtSource != nil { status.hasOtherSystem = true }
@@ -279,6 +279,7 @@ extension Node {
 
     /// Records the outcome of the probe of the source that was started at `begun` with the parameters `plan`.
     mutating func concludeSurvey(_ plan: SourceSurvey, _ outcome: PostgresOutcome, begun: Instant) {
+        if plan.purpose == .partner { return concludeQuestionToPartner(plan, outcome) }
         guard isLeader,
             var found = outcome.source ?? outcome.result.failure.map({ _ in SourceView() })
         else { return }
@@ -288,11 +289,26 @@ extension Node {
             server.systemIdentifier == system ? outcome.report.replayed?.behind(server.position.lsn) : nil
         }
         var look = SourceWatch.Look(view: found, began: begun, ended: now, lagBytes: lag)
-        look.isOfLostBranch = found.own.map(isOnLostBranch) ?? false
+        look.isOfLostBranch = found.own.map(store.data.isOnLostBranch) ?? false
         look.isOwnPrimary = found.isOwnPrimary(askedBy: plan)
         leadership?.source.looked(look, for: system)
         guard view.followsSource else { return }
         if outcome.result == .done { leadership?.source.proof.take(found, of: system, at: now) }
         if let sourceBeacon { rejoin.heard(sourceBeacon, whileJoining: isJoiningAtRest) }
+    }
+
+    /// The message that explains why this leader of a standby cluster does not stream: the source cluster has
+    /// the expected timeline number but different WAL. Nil if no such mismatch was found.
+    var sourceMismatch: String? {
+        guard store.data.state == .valid, !postgres.isStreaming, let found = rejoin.comparison?.result,
+            found.isDifferent,
+            found.theirs.timeline == leadership?.source.last?.view.server?.position.timeline
+        else { return nil }
+        return
+            "its WAL differs from this cluster's WAL (ending at \(found.own)), although the "
+            + "timeline number is the same. Possible cause: the source was restored or replaced. Only "
+            + "if you no longer need this cluster's data, run `matriarch reinit \(me)`. That discards "
+            + "the data on all members, not only on "
+            + "\(me), and clones the source cluster again"
     }
 }

@@ -28,7 +28,7 @@ extension Node {
                     + "finished. Try again")
         }
         guard let end = look.shutdown ?? postgres.report?.position, document.counts(end, of: me),
-            !isOnLostBranch(end)
+            !store.data.isOnLostBranch(end)
         else {
             return .tryAgain(
                 "this cluster can't be promoted: the WAL of its leader \(me) differs from the source's, or "
@@ -104,7 +104,7 @@ extension Node {
     private func mayBeginInQuorum(_ document: ClusterDocument) -> Bool {
         let standbys = document.members.count { member in
             guard member.id != me, member.region == document.primaryRegion,
-                isReachable(member.id), let theirs = report(of: member.id)?.report
+                isReachable(member.id), let theirs = peers.report(of: member.id)?.report
             else { return false }
             return theirs.dataState == .valid && theirs.streaming && theirs.unfitForQuorum == nil
         }
@@ -151,7 +151,7 @@ extension Node {
         guard let end = document.source?.end, lsn < end.lsn else { return nil }
         return "no available member is known to have all the WAL that this cluster received from its "
             + "source (up to \(end)). Bring back a member of this cluster that has that WAL; "
-            + "\(Node.wayOut)"
+            + "\(Override.wayOut)"
     }
 }
 

@@ -16,7 +16,7 @@ extension Rule {
         applies: { node in
             // If the setting is only on another member, it does not stop a primary that is already running.
             // One wrong file on a standby must not interrupt writes.
-            node.isLeader && (node.armedEpoch == nil || node.namesUnfollowedSource)
+            node.isLeader && (node.fence.armedEpoch == nil || node.namesUnfollowedSource)
                 && node.sourceRefusal != nil && !Rule.killUnarmed.applies(node)
         },
         action: { .wait($0.sourceRefusal) })
@@ -57,7 +57,7 @@ extension Node {
     /// reported none.
     fileprivate var namedSources: [[SourceLogin.Host]?] {
         (document?.members ?? []).filter { $0.kind == .data }.map {
-            $0.id == me ? sourceHostsToTell : report(of: $0.id)?.report.sourceHosts
+            $0.id == me ? sourceHostsToTell : peers.report(of: $0.id)?.report.sourceHosts
         }
     }
 
@@ -97,7 +97,7 @@ extension Node {
             )
         }
         guard let exempt = document.formerSource, !exempt.allSatisfy((settings.source?.hosts ?? []).contains),
-            document.members.allSatisfy({ $0.kind != .data || $0.id == me || report(of: $0.id) != nil })
+            document.members.allSatisfy({ $0.kind != .data || $0.id == me || peers.report(of: $0.id) != nil })
         else { return nil }
         let kept = exempt.filter(namedSources.flatMap { $0 ?? [] }.contains)
         guard kept != exempt else { return nil }

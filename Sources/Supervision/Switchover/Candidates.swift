@@ -35,7 +35,7 @@ extension Node {
             let why = refusal(
                 of: member.id, unlessStreaming: streaming, unlessVoter: !lending && region == nil, in: region)
             guard why == nil else { continue }
-            able.append((member.id, report(of: member.id)?.report.position?.lsn ?? .zero))
+            able.append((member.id, peers.report(of: member.id)?.report.position?.lsn ?? .zero))
         }
         // A switchover to any of these members loses no data. They are sorted by `Merit` (readiness and
         // replay time), then by priority, then by WAL position.
@@ -79,18 +79,12 @@ extension Node {
     /// take over. The wait is limited to two lease durations. That is long enough for a restarted agent to be
     /// allowed to vote again, and for a lag reported around a WAL switch to clear.
     var awaitsStopCandidate: Bool {
-        guard isOpen, !isPaused, !isReleased, let document, let since = requests.stoppingSince,
+        guard isOpen, !isPaused, !view.isReleased, let document, let since = requests.stoppingSince,
             now - since < min(raft.timings.lease * 2, Timings.switchoverTimeout)
         else { return false }
         return document.members.contains {
             isAboutToBeAble($0.id, in: document.primaryRegion, isNamed: false) && canLeadOn($0.id)
         }
-    }
-
-    /// Whether the reachable voters form a majority without this member. If they do not, a successor could
-    /// not remain the leader after this node stops.
-    var othersAreMajority: Bool {
-        document?.voters.isMajority { $0 != me && isReachable($0) } ?? false
     }
 
     /// Whether `successor` could remain the leader after this node stops. This is the same test as
@@ -106,7 +100,7 @@ extension Node {
     /// The reason why this primary is being stopped without a switchover. Nil if a switchover is possible, or
     /// this member is not a primary that is being stopped.
     var stopWithoutSwitchover: String? {
-        guard isStopping, !isReleased, holdsPrimacy, stopCandidate == nil else { return nil }
+        guard isStopping, !view.isReleased, holdsPrimacy, stopCandidate == nil else { return nil }
         if isPaused { return "the cluster is paused" }
         let able: [MemberID] = candidates + spares
         if able.isEmpty { return noCandidateReason() }
@@ -114,5 +108,15 @@ extension Node {
         let left = document?.voters.all.filter { $0 != me && isReachable($0) }.map(\.name) ?? []
         let names = left.isEmpty ? "none" : left.joined(separator: ", ")
         return "too few other voters are reachable to elect a new primary (reachable: \(names))"
+    }
+
+    /// Chooses the possible targets of a switchover from the `voters` and the `spares`, which are non-voters
+    /// that would first have to be given a vote. Members that read the indexes correctly are preferred over
+    /// members that do not. Among members that are equal in this respect, voters are preferred.
+    func preferringEqualMembers(voters: [MemberID], spares: () -> [MemberID]) -> [MemberID] {
+        let equalVoters = voters.filter { misreading(of: $0) == nil }
+        guard equalVoters.isEmpty else { return equalVoters }
+        let spares = spares()
+        return [spares.filter { misreading(of: $0) == nil }, voters].first { !$0.isEmpty } ?? spares
     }
 }

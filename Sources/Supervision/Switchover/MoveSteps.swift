@@ -20,7 +20,10 @@ extension Rule {
         why: "The proxies pause the client sessions and save their state, so that the sessions "
             + "can survive a switchover or restart.",
         applies: { $0.dueMoveOrder != nil },
-        action: { $0.dueMoveOrder.map(Action.orderProxies) ?? .wait(nil) })
+        action: { node in
+            guard let order = node.dueMoveOrder else { return .wait(nil) }
+            return .update { $0.orderProxies(order) }
+        })
 
     static let restartClose = Rule(
         name: "restart-close",
@@ -112,7 +115,7 @@ extension Node {
         let isRestarting =
             requests.restart.map { $0.phase != .stopOrdered || jobs.foreground != nil } == true
             && refusalToRestart == nil
-        guard holdsPrimacy, isAlive, move.isRestart ? isRestarting : switchover.isRunning else {
+        guard holdsPrimacy, fence.isAlive, move.isRestart ? isRestarting : switchover.isRunning else {
             sessionMove = nil
             if let job = jobs.cancelClientStep() { emit(.cancelOrder(job.id)) }
             return

@@ -174,7 +174,7 @@ extension Node {
     /// Returns the latest status report of `member`, or nil if the member is unreachable.
     fileprivate func freshReport(of member: MemberID) -> MemberReport? {
         if member == me { return ownReport() }
-        return isReachable(member) ? report(of: member)?.report : nil
+        return isReachable(member) ? peers.report(of: member)?.report : nil
     }
 
     /// The newest known WAL position of the primary, against which lag is measured. A leader whose Postgres

@@ -97,6 +97,30 @@ extension Node {
         let others = ableToVote(there).filter { $0 != target }
         return ([target] + others.prefix(others.count - others.count % 2)).sorted()
     }
+
+    /// Whether a move of the primary to another region began so recently that the standbys there may still be
+    /// switching from their relay to the primary. A standby switches once it has learned of the move and has
+    /// heard that the primary has at least as much WAL as the standby.
+    var isRegionReconnecting: Bool {
+        guard let run = switchover.run, let document, document.isMoving else { return false }
+        // A promotion removes all relays, so after a promotion every standby is still connecting to the
+        // new primary.
+        let isPromoted = leadership?.promotion.promoted != nil
+        guard isPromoted || document.relay(in: document.wantedRegion) != nil else { return false }
+        return now - run.startedAt <= .seconds(5) + raft.timings.heartbeat * 6
+    }
+
+    /// A standby in the target region of a region move that has not reconnected to the primary yet, and so
+    /// cannot become a voter yet; nil if there is none.
+    var reconnectingMember: MemberID? {
+        guard isRegionReconnecting, let document else { return nil }
+        return document.members.first { member in
+            guard member.region == document.wantedRegion, member.kind == .data, isReachable(member.id),
+                let heard = peers.report(of: member.id)?.report, heard.dataState == .valid
+            else { return false }
+            return !heard.streaming || !isConnected(member.id)
+        }?.id
+    }
 }
 
 /// Derives the state of a region move from the cluster's shared state.

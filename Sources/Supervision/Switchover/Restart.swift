@@ -34,7 +34,7 @@ extension Node {
                 .init(verdict: .refused, reason: "\(me)'s Postgres was not restarted: \(why)"), to: asker)
         }
         requests.restartAsked(
-            by: asker, phase: isOpen || isStreaming ? .checkpointing : .readyToStop, at: now)
+            by: asker, phase: isOpen || postgres.isStreaming ? .checkpointing : .readyToStop, at: now)
         record(.restart, .notice, "Postgres on \(me) is being restarted at an operator's request")
     }
 
@@ -43,9 +43,9 @@ extension Node {
         if view.isWitness { return "a \(settings.member.kindName) runs no Postgres" }
         if isStopping { return "the node is being stopped" }
         if switchover.isRunning || isSwitchoverPending { return "a switchover is under way" }
-        if view.upgrade?.phase.isUndecided == true || isHeldForUpgrade { return "an upgrade is under way" }
-        if !isAlive { return "it is not running" }
-        if isReplayPaused { return PostgresReport.replayPaused }
+        if view.upgrade?.phase.isUndecided == true || view.isHeldForUpgrade { return "an upgrade is under way" }
+        if !fence.isAlive { return "it is not running" }
+        if postgres.isReplayPaused { return PostgresReport.replayPaused }
         if isHeldFrozen { return "a failover is under way" }
         if store.data.state != .valid { return "it \(store.data.state.condition)" }
         if isLeader, !view.followsSource {
@@ -58,11 +58,11 @@ extension Node {
     /// `tryAgain` if the restart has made no progress for too long, or if the node is shutting down.
     mutating func concludeRestart() {
         guard let restart = requests.restart else { return }
-        if restart.phase == .stopOrdered, jobs.foreground == nil, isAlive,
-            isOpen || (isStreaming || isWorkingOffDelay) && !isLeader || servesStandbyCluster
+        if restart.phase == .stopOrdered, jobs.foreground == nil, fence.isAlive,
+            isOpen || (postgres.isStreaming || isWorkingOffDelay) && !isLeader || servesStandbyCluster
         {
             requests.restartAnswered()
-            if let settingsRefusal { return reply(.refused("\(me): \(settingsRefusal)"), to: restart.asker) }
+            if let settingsRefusal = postgres.settingsRefusal { return reply(.refused("\(me): \(settingsRefusal)"), to: restart.asker) }
             let lines = ["Postgres on \(me) was restarted"]
             return reply(CommandAnswer(verdict: .accepted, lines: lines, target: me), to: restart.asker)
         }

@@ -11,7 +11,7 @@ extension Rule {
     static let stopAfterHandover = Rule(
         name: "stop-after-handover", why: "A planned stop of the primary begins with a switchover.",
         applies: { node in
-            node.isStopping && !node.isReleased && node.isOpen && !node.switchover.isRunning
+            node.isStopping && !node.view.isReleased && node.isOpen && !node.switchover.isRunning
                 && !node.isSwitchoverPending
                 && node.stopCandidate != nil
         },
@@ -32,7 +32,7 @@ extension Rule {
     static let stopPostgres = Rule(
         name: "stop-postgres", why: "The node was told to stop.",
         applies: { node in
-            node.isStopping && node.isAlive && !node.switchover.isRunning && !node.isSwitchoverPending
+            node.isStopping && node.fence.isAlive && !node.switchover.isRunning && !node.isSwitchoverPending
                 && !node.takesVoteBackFirst && !node.awaitsStopCandidate
         },
         action: { .order(.stop(bound: $0.settings.stopTimeout, isPatient: $0.writesAsPrimary)) })
@@ -42,19 +42,19 @@ extension Rule {
         why: "A leader that is shutting down resigns, so that the other members need not wait for its "
             + "lease to expire.",
         applies: {
-            $0.isStopping && !$0.isAlive && $0.isLeader && $0.armedEpoch == nil && !$0.switchover.isRunning
-                && !$0.isReleased
+            $0.isStopping && !$0.fence.isAlive && $0.isLeader && $0.fence.armedEpoch == nil && !$0.switchover.isRunning
+                && !$0.view.isReleased
         },
         action: { .release(to: $0.restartCandidate, "\($0.me) is being stopped") })
 
     static let stopped = Rule(
         name: "stopped", why: "The agent is shutting down. Postgres has stopped, so the agent exits next.",
-        applies: { $0.isStopping && !$0.isAlive && $0.armedEpoch == nil && !$0.switchover.isRunning },
+        applies: { $0.isStopping && !$0.fence.isAlive && $0.fence.armedEpoch == nil && !$0.switchover.isRunning },
         action: { $0.farewell })
 }
 
 extension Node {
-    var isStopping: Bool { requests.stoppingSince != nil || isReleased }
+    var isStopping: Bool { requests.stoppingSince != nil || view.isReleased }
 
     mutating func beginShutdown() -> CommandAnswer {
         let isRepeated = isStopping
@@ -90,5 +90,15 @@ extension Node {
         // sent to another member before it is on disk.
         return store.ledger.isClean || store.isUnwritable
             ? .exit : .wait("the agent is saving its state in state_directory before it exits")
+    }
+
+    /// Announces that this agent is stopping on purpose. The announcement goes to all members and not only to
+    /// the leader, because the leader may change before this agent exits.
+    mutating func announceStop() {
+        alarms.stopping()
+        guard isInCluster else { return }
+        var envelope = Envelope(cluster: clusterID, body: .news)
+        envelope.report = ownReport()
+        emit(.send(envelope, to: .everyone))
     }
 }

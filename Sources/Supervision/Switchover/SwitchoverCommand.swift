@@ -2,16 +2,6 @@ import Consensus
 
 /// Handles the commands that start or abort a switchover, and the signal SIGUSR1, which also starts one.
 extension Node {
-    mutating func takeSignal(_ request: RequestID) {
-        if isLeader { return ask(.switchover(target: nil, dryRun: false, reason: "signal"), request) }
-        let lacksData = store.data.state == .valid ? nil : store.data.state.unfitness
-        if let unfit = unfitToTakeOver ?? lacksData {
-            let reason = "\(me) can't take over: \(unfit.text)"
-            return answer(request, unfit.code.isTemporary ? .tryAgain(reason) : .refused(reason))
-        }
-        ask(.switchover(target: me, dryRun: false, reason: "signal"), request)
-    }
-
     /// Whether this member is a primary in `region` that accepts clients, and the newest accepted cluster
     /// document does not move the primary to another region.
     private func isLed(from region: String) -> Bool {
@@ -81,7 +71,7 @@ extension Node {
         ]
         let copies = document.members.filter { member in
             isReachable(member.id)
-                && [.cloning, .rewinding].contains(report(of: member.id)?.report.dataState)
+                && [.cloning, .rewinding].contains(peers.report(of: member.id)?.report.dataState)
         }
         let reindexing = misreading(of: target).map {
             "indexes must be rebuilt after this switchover: \($0.reason)"
@@ -133,7 +123,7 @@ extension Node {
     /// It uses the newer of two replay positions, one from the member's status report and one seen by the
     /// primary, because under load a report that is a second old is far behind.
     func replayLag(of member: MemberID) -> UInt64? {
-        guard let mine = postgres.report?.position, let told = report(of: member)?.report.replayed else {
+        guard let mine = postgres.report?.position, let told = peers.report(of: member)?.report.replayed else {
             return nil
         }
         return max(told, progress(of: member)?.replayed ?? told).behind(mine.lsn)

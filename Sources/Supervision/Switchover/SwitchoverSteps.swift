@@ -39,7 +39,7 @@ extension Rule {
         action: { node in
             let successor = node.switchover.run.flatMap { node.document?.member($0.target) }
             let warming = node.view.joiningUpstream.flatMap { own in
-                successor.map { node.redirecting(own, to: $0) }
+                successor.map { node.view.redirecting(own, to: $0) }
             }
             let isRepeated = node.switchover.run?.checkpointedAt != nil
             return .order(
@@ -60,7 +60,7 @@ extension Rule {
             + "cluster configuration.",
         applies: { node in
             guard let run = node.switchover.run, !run.isClosed else { return false }
-            if node.report(of: run.target)?.report.streaming != true { return true }
+            if node.peers.report(of: run.target)?.report.streaming != true { return true }
             if node.awaitsTarget(of: run) || node.awaitsReplay(in: run) { return true }
             if node.document?.durability.isQuorum == true, node.document?.canCount(run.target) != true {
                 return true
@@ -87,7 +87,7 @@ extension Rule {
         name: "switchover-stop",
         why: "The primary is stopped with a fast shutdown, which sends all remaining WAL to the "
             + "standbys.",
-        applies: { $0.switchover.run?.isStopped == false && $0.isAlive },
+        applies: { $0.switchover.run?.isStopped == false && $0.fence.isAlive },
         action: { node in
             let (drain, left) = (node.restOfDrain ?? node.settings.drainTimeout, node.standbysLeftBehind)
             let successor = node.successorOfCutShutdown?.synchronousName
@@ -103,23 +103,22 @@ extension Rule {
             "The old primary's shutdown took too long, so it is killed. The switchover waits until "
             + "its processes can no longer run.",
         applies: { node in
-            node.switchover.run?.phase == .closed && node.isAlive && node.armedEpoch == nil && !node.isDoomed
-                && !node.isUnkillable
+            node.switchover.run?.phase == .closed && node.fence.isAlive && node.fence.armedEpoch == nil && !node.fence.isDoomed
+                && node.unkillable == nil
         },
         action: { _ in .kill("the shutdown of Postgres took too long for the switchover") })
 
     static let switchoverStopped = Rule(
         name: "switchover-stopped",
         why: "Postgres has stopped, so this member will not accept writes again before a new election.",
-        applies: { $0.switchover.run?.isStopped == false && !$0.isAlive },
-        action: { _ in .markSwitchoverStopped }
-    )
+        applies: { $0.switchover.run?.isStopped == false && !$0.fence.isAlive },
+        action: { _ in .update { $0.switchover.postgresStopped() } })
 
     static let switchoverRelease = Rule(
         name: "switchover-release",
         why: "The old primary gives up the leadership only when it is certain that its Postgres can't "
             + "accept writes.",
-        applies: { $0.switchover.isStopped && $0.armedEpoch == nil && $0.isLeader },
+        applies: { $0.switchover.isStopped && $0.fence.armedEpoch == nil && $0.isLeader },
         action: { node in
             let target = node.switchover.run?.target
             return .release(
@@ -133,7 +132,10 @@ extension Rule {
         name: "start-switchover",
         why: "A majority of the voters has stored the switchover request, so the switchover begins.",
         applies: { $0.isSwitchoverPending },
-        action: { node in .beginSwitchover(node.document?.switchover?.target ?? node.me) })
+        action: { node in
+            let target = node.document?.switchover?.target ?? node.me
+            return .update { $0.switchover.begin(to: target, at: $0.now) }
+        })
 }
 
 extension Node {
@@ -141,7 +143,7 @@ extension Node {
     /// clients. This applies to a switchover, a restart, an upgrade and a demotion of the cluster. Nil if no
     /// sessions are being drained.
     var drainsUntil: Instant? {
-        if let since = isHeldForUpgrade ? upgrading.since : leadership?.demotion.since, writesAsPrimary,
+        if let since = view.isHeldForUpgrade ? upgrading.since : leadership?.demotion.since, writesAsPrimary,
             settings.drainTimeout > .zero
         {
             return since + settings.drainTimeout + switchoverStopTimeout
@@ -244,7 +246,7 @@ extension Node {
         }
         if awaitsTarget(of: run) { return nil }
         let isReconnecting = isRegionReconnecting || now - run.startedAt <= Node.reconnectTime
-        if isReconnecting, isReachable(run.target), report(of: run.target)?.report.unfit == nil { return nil }
+        if isReconnecting, isReachable(run.target), peers.report(of: run.target)?.report.unfit == nil { return nil }
         return refusal(of: run.target, unlessVoter: false, in: document?.wantedRegion)
     }
 
@@ -262,5 +264,25 @@ extension Node {
         record(.switchoverAbandoned, .warning, "the switchover was abandoned: \(reason)")
         switchover.abandon(at: now)
         if let job = jobs.cancelSwitchoverCheckpoint() { emit(.cancelOrder(job.id)) }
+    }
+
+    /// Notes the progress of a switchover or restart, before the rules are evaluated.
+    mutating func watchPlannedStop() {
+        watchSwitchover()
+        watchSessionMove()
+    }
+}
+
+extension Action {
+    /// Makes the proxies hold new client connections for a switchover or a restart.
+    static let closeClients = Action.update { $0.closeClients() }
+
+    /// Proposes a switchover that this member has decided on by itself, without an operator's command.
+    static func offerSwitchover(_ document: ClusterDocument, _ text: String) -> Action {
+        .featureStep { $0.offerSwitchover(document, text) }
+    }
+
+    static func abandonSwitchover(_ reason: String) -> Action {
+        .update { $0.abandonSwitchover(because: reason) }
     }
 }

@@ -93,7 +93,7 @@ extension Node {
         }
         func dispensability(_ id: MemberID) -> (Int, Int, Int, MemberID) {
             let (member, zone) = (document.member(id), document.member(target)?.zone)
-            return (isReachable(id) ? 0 : 1, member?.zone == zone ? 1 : 0, member.map(uselessness) ?? 0, id)
+            return (isReachable(id) ? 0 : 1, member?.zone == zone ? 1 : 0, member?.voterRank ?? 0, id)
         }
         let giver = current.filter { $0 != me }.max { dispensability($0) < dispensability($1) } ?? me
         return (current.filter { $0 != giver } + [target]).sorted()
@@ -115,16 +115,6 @@ extension Node {
         ]
     }
 
-    /// The voters with which to finish a Raft joint configuration, or nil if no change of voters is in
-    /// progress. Normally these are the new voters. They are the previous voters if a vote was lent to a
-    /// switchover target that is not going to become the primary.
-    var concludedVoters: [MemberID]? {
-        guard let document, let next = document.voters.next else { return nil }
-        guard let loan = document.loan else { return next }
-        let lent = next == loan.before ? document.voters.current : next
-        return switchover.run?.target == loan.target || document.isLoanKept ? lent : loan.before
-    }
-
     /// The voters to restore in order to undo the loan of a vote, or nil if the voters stay as they are. The
     /// loan is undone only if a majority of the previous voters is reachable, because the leader would
     /// otherwise lose its quorum.
@@ -144,24 +134,5 @@ extension Node {
         }
         return now - max(stoppingSince, switchover.abandonedAt ?? stoppingSince) < Timings.switchoverTimeout
             * 2
-    }
-
-    /// Advice for the operator if no leader can be elected because a switchover changed the voters and was
-    /// then interrupted. Nil in any other situation.
-    var strandedByLoan: String? {
-        guard raft.leader == nil, let document = raft.hard.accepted?.document, let loan = document.loan
-        else { return nil }
-        if let home = loan.region, document.voters.isJoint, let region = document.member(loan.target)?.region
-        {
-            return "there is no leader, because a move of the primary between the regions \(home) and "
-                + "\(region) was interrupted. An election now needs a majority in each region. The "
-                + "move continues when the regions can reach each other. If one region is gone for "
-                + "good, use `matriarch quorum force`"
-        }
-        guard !document.voters.isMajority({ $0 != loan.target }) else { return nil }
-        return
-            "there is no leader, and none can be elected without \(loan.target): since a "
-            + "switchover made it a voter, every majority needs its vote. Bring \(loan.target) "
-            + "back. If it is gone for good, run `matriarch quorum force` on a surviving member"
     }
 }

@@ -75,7 +75,7 @@ extension Node {
     /// unless that standby's replay is held back.
     private func isAwaitedInUpgrade(_ member: Member, _ document: ClusterDocument) -> Bool {
         guard member.id != me, member.region == document.primaryRegion || document.countsOn(member.id),
-            isReachable(member.id), let heard = report(of: member.id)?.report
+            isReachable(member.id), let heard = peers.report(of: member.id)?.report
         else { return false }
         return heard.dataState == .valid && heard.streaming && heard.isReplayHeld != true
     }
@@ -209,5 +209,27 @@ extension Node {
                 "the planner's statistics are being gathered: queries may be slow until that is done")
         }
         return UpgradeStatus(upgrade, warnings: warnings)
+    }
+
+    /// Returns the reason for refusing a major upgrade if a reachable member's data properties differ from
+    /// this primary's, and nil otherwise. The upgrade copies the primary's catalogs and control file to the
+    /// standbys, where they would not match the existing table files.
+    func differenceBeforeUpgrade(_ document: ClusterDocument) -> String? {
+        for member in document.members where member.id != me && isReachable(member.id) {
+            guard let difference = differences(of: member.id, from: me).first else { continue }
+            return difference.text(on: member.id.name, and: "the primary \(me)")
+                + ": an upgrade needs the same value on all members; `matriarch status` shows how to fix this"
+        }
+        return nil
+    }
+
+    /// On the primary: whether the archive may still lack WAL from former primaries, that is, from before the
+    /// segment in which the current timeline began.
+    var isFormerWALUnarchived: Bool {
+        guard archiving.isOn == true, let fork = document?.activeLineages.first?.switchLSN else {
+            return false
+        }
+        let segment = health.report?.walSegmentBytes ?? 16 << 20
+        return archiving.lastRound == nil || (archiving.upTo?.lsn ?? .zero).behind(fork) >= segment
     }
 }

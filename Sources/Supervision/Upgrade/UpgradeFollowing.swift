@@ -10,12 +10,12 @@ extension Rule {
     static let undoUpgrade = Rule(
         name: "undo-upgrade", why: "The upgrade was not completed, so the old data is made usable again.",
         applies: { $0.mustUndo },
-        action: { $0.mayTry(.undoUpgrade) ? $0.orderForStage(.undo) : .wait($0.failureText) })
+        action: { $0.mayTry(.undoUpgrade) ? $0.orderForStage(.undo) : .wait($0.jobs.failureText) })
 
     static let tidyUpgrade = Rule(
         name: "tidy-upgrade",
         why: "The files left over from an upgrade are removed when no member needs them any more.",
-        applies: { $0.areUpgradeFilesSpent && $0.jobs.upgrade == nil && $0.mayTry(.tidyUpgrade) },
+        applies: { $0.areUpgradeFilesSpent && $0.jobs[.upgrade] == nil && $0.mayTry(.tidyUpgrade) },
         action: { $0.orderForStage(.tidy) })
 
     static let relink = Rule(
@@ -25,7 +25,7 @@ extension Rule {
         applies: { $0.mayRelink },
         action: { node in
             guard let upgrade = node.view.upgrade else { return .wait(nil) }
-            if node.isAlive {
+            if node.fence.isAlive {
                 return node.hasReplayedOldWAL
                     ? .order(.stop(bound: node.settings.stopTimeout, isPatient: true))
                     : .wait("this standby is replaying the remaining WAL of the old PostgreSQL version")
@@ -41,14 +41,14 @@ extension Rule {
         remedy:
             "if a majority of the voters is up, just wait: Matriarch completes the version "
             + "change, or undoes it if it fails. Otherwise bring the missing voters back",
-        applies: { ($0.isHeldForUpgrade || $0.isDataBarred) && !killUnarmed.applies($0) },
+        applies: { ($0.view.isHeldForUpgrade || $0.isDataBarred) && !killUnarmed.applies($0) },
         action: { .wait($0.view.upgrade?.summary) })
 
     static let stopOtherSystem = Rule(
         name: "stop-other-system",
         why: "This member's data is from before an upgrade or rollback, so Postgres is stopped "
             + "to keep clients from reading it.",
-        applies: { $0.holdsOtherSystem && $0.isAlive },
+        applies: { $0.holdsOtherSystem && $0.fence.isAlive },
         action: { .order(.stop(bound: $0.settings.stopTimeout)) })
 
     static let install = Rule(
@@ -58,7 +58,7 @@ extension Rule {
         applies: { $0.mustInstall },
         action: { node in
             if node.store.data.system != node.document?.systemIdentifier { return .write(node.installRecord) }
-            return node.mayTry(.install) ? node.upgradeOrder(.install) : .wait(node.failureText)
+            return node.mayTry(.install) ? node.upgradeOrder(.install) : .wait(node.jobs.failureText)
         })
 
     static let leaveToOwnSystem = Rule(
@@ -70,7 +70,7 @@ extension Rule {
                 && (!node.view.followsSource || node.nextHead != nil)
         },
         action: { node in
-            guard node.armedEpoch == nil else { return .disarm }
+            guard node.fence.armedEpoch == nil else { return .disarm }
             let reserve = node.view.upgrade?.phase == .rolledBack ? node.view.upgrade?.reserve : nil
             return .release(
                 to: node.restartCandidate ?? reserve, "\(node.me): \(node.upgradeRefusal ?? "")")
@@ -96,7 +96,7 @@ extension Rule {
         },
         action: { node in
             let reason = node.upgradeRefusal ?? ""
-            if node.isReplayPaused {
+            if node.postgres.isReplayPaused {
                 return .wait(
                     "\(reason). This member must be cloned again, but someone paused its WAL replay, "
                         + "which blocks the clone. To allow the clone, remove the marker file "
@@ -140,11 +140,11 @@ extension Node {
     fileprivate var mayRelink: Bool {
         guard isRelinkWanted, let upgrade = view.upgrade, upgrade.member != me, upgrading.failure == nil,
             upgrade.former != nil || !upgrade.isInForce,
-            upgradeStage?.system == nil, isKnownStandby, let report = postgres.report, !report.isTorn,
+            upgradeStage?.system == nil, store.data.isKnownStandby, let report = postgres.report, !report.isTorn,
             report.systemIdentifier == upgrade.former?.system ?? document?.systemIdentifier
         else { return false }
         if upgrade.isInForce, isReserve || isLeader { return false }
-        guard isAlive else { return postgres.state == .stopped }
+        guard fence.isAlive else { return postgres.state == .stopped }
         guard postgres.state == .standby, let end = upgrade.stoppedAt, let mine = report.position else {
             return false
         }

@@ -40,7 +40,7 @@ extension Rule {
             + "primary stops.",
         applies: { node in
             node.ledUpgrade?.phase == .preparing && node.upgradeStage?.step != .prepared
-                && node.jobs.upgrade == nil && node.upgradeObstacle == nil
+                && node.jobs[.upgrade] == nil && node.upgradeObstacle == nil
         },
         action: { $0.upgradeOrder(.prepare) })
 
@@ -50,7 +50,7 @@ extension Rule {
             + "before the primary stops.",
         applies: { node in
             node.ledUpgrade?.phase == .preparing && node.upgradeStage?.step == .prepared
-                && node.jobs.upgrade == nil && node.raft.canPropose && !node.awaitsRestartingStandby
+                && node.jobs[.upgrade] == nil && node.raft.canPropose && !node.awaitsRestartingStandby
                 && node.backlog(among: node.view.upgrade?.awaited ?? []) == nil
                 // The upgrade must be in this agent's state file before it proceeds. An agent that restarted
                 // with a state file from before the upgrade would undo a committed switch to the new version.
@@ -61,9 +61,9 @@ extension Rule {
     static let stopForUpgrade = Rule(
         name: "stop-for-upgrade", why: "An upgrade and its rollback begin with a clean stop of the primary.",
         applies: { node in
-            guard node.isHeldForUpgrade, node.isLeader, node.isAlive else { return false }
+            guard node.view.isHeldForUpgrade, node.isLeader, node.fence.isAlive else { return false }
             return node.ledUpgrade?.phase == .stopping
-                || node.view.upgrade?.phase == .rollingBack && node.armedEpoch != nil
+                || node.view.upgrade?.phase == .rollingBack && node.fence.armedEpoch != nil
         },
         action: {
             .order(.stop(bound: $0.settings.stopTimeout, draining: $0.settings.drainTimeout, isPatient: true))
@@ -118,7 +118,7 @@ extension Rule {
             guard let upgrade = node.view.upgrade, upgrade.former != nil, !upgrade.isTended else {
                 return false
             }
-            return node.isOpen && node.jobs.upgrade == nil && node.mayTry(.tendUpgrade)
+            return node.isOpen && node.jobs[.upgrade] == nil && node.mayTry(.tendUpgrade)
         },
         action: { node in
             guard let upgrade = node.view.upgrade else { return .wait(nil) }
@@ -166,14 +166,14 @@ extension Node {
         switch upgrade.phase {
         case .preparing:
             if document?.switchover != nil { return "a switchover was started first" }
-            if jobs.upgrade == nil, now - max(upgrading.since, upgrading.progressedAt) >= Node.relinkTimeout,
+            if jobs[.upgrade] == nil, now - max(upgrading.since, upgrading.progressedAt) >= Node.relinkTimeout,
                 let backlog = backlog(among: upgrade.awaited)
             {
                 return backlog
             }
             return isOpen ? nil : "\(me) stopped accepting writes while the upgrade was being prepared"
         case .stopping:
-            if isAlive { return nil }
+            if fence.isAlive { return nil }
             if postgres.report?.settled == nil { return "Postgres on \(me) did not stop cleanly" }
             let waited = now - (leadership?.primary.diedAt ?? upgrading.since)
             return waited < upgradeTimeout
@@ -192,7 +192,7 @@ extension Node {
     }
 
     private func obstacle(at member: MemberID, _ upgrade: MajorUpgrade) -> String? {
-        guard let heard = report(of: member), now - heard.at < upgradeTimeout else {
+        guard let heard = peers.report(of: member), now - heard.at < upgradeTimeout else {
             return "\(member) does not answer"
         }
         if heard.report.dataState != .valid { return "\(member) \(heard.report.dataState.condition)" }
@@ -202,8 +202,8 @@ extension Node {
 
     mutating func watchUpgrade() {
         guard ledUpgrade != nil,
-            jobs.upgrade != nil
-                || standbysToRelink.contains(where: { report(of: $0)?.report.isProgressing == true })
+            jobs[.upgrade] != nil
+                || standbysToRelink.contains(where: { peers.report(of: $0)?.report.isProgressing == true })
         else { return }
         upgrading.progressed(at: now)
     }
@@ -221,12 +221,12 @@ extension Node {
     /// upgrade waits for is not streaming. That standby would miss the primary's last WAL.
     fileprivate var awaitsRestartingStandby: Bool {
         now - upgrading.since < upgradeTimeout
-            && view.upgrade?.awaited.contains { report(of: $0)?.report.streaming == false } == true
+            && view.upgrade?.awaited.contains { peers.report(of: $0)?.report.streaming == false } == true
     }
 
     fileprivate var standbysBehindStop: [MemberID] {
         view.upgrade?.awaited.filter { member in
-            guard let end = postgres.report?.settled, let theirs = report(of: member)?.report.position else {
+            guard let end = postgres.report?.settled, let theirs = peers.report(of: member)?.report.position else {
                 return true
             }
             return theirs.timeline != end.timeline || theirs.lsn < end.lsn
@@ -235,7 +235,7 @@ extension Node {
 
     fileprivate var standbysToRelink: [MemberID] {
         view.upgrade?.awaited.filter { member in
-            let progress = report(of: member)?.report.upgrade
+            let progress = peers.report(of: member)?.report.upgrade
             return progress?.id != view.upgrade?.id || progress?.isRelinked != true
         } ?? []
     }
@@ -246,7 +246,7 @@ extension Node {
         guard let upgrade = view.upgrade, let reserve = upgrade.reserve, let document,
             let record = document.member(reserve)
         else { return "no member has kept the old data" }
-        guard isReachable(reserve), let heard = reserve == me ? ownReport() : report(of: reserve)?.report
+        guard isReachable(reserve), let heard = reserve == me ? ownReport() : peers.report(of: reserve)?.report
         else { return "\(reserve), which keeps the old data, does not answer" }
         guard heard.dataState == .valid, heard.systemIdentifier == upgrade.former?.system else {
             return "\(reserve) no longer has the old data"

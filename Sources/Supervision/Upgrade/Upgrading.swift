@@ -55,10 +55,6 @@ struct Upgrading: Sendable {
 
 /// These properties tell the agent's rules how the local data directory relates to a major upgrade.
 extension Node {
-    /// Whether the current phase of an upgrade makes clients wait. No Postgres accepts clients, is started or
-    /// is promoted until the upgrade leaves such a phase.
-    var isHeldForUpgrade: Bool { view.upgrade?.phase.holdsClients ?? false }
-
     /// The time that a primary is given to start accepting writes, after an upgrade has stopped making
     /// clients wait.
     private static let reopeningTime = Duration.seconds(60)
@@ -66,7 +62,7 @@ extension Node {
     /// Whether clients are waiting because of an upgrade. Either the current phase makes them wait, or such a
     /// phase ended less than `reopeningTime` ago and no primary has accepted writes since.
     var isWaitingForUpgrade: Bool {
-        guard let end = upgrading.holdEndedAt else { return isHeldForUpgrade }
+        guard let end = upgrading.holdEndedAt else { return view.isHeldForUpgrade }
         let opened = leadership?.primary.openedAt ?? peers.openBeacon?.at
         return now - end < Node.reopeningTime && opened ?? .zero <= end
     }
@@ -141,7 +137,7 @@ extension Node {
     /// current system identifier. Positions from before and after an upgrade must not be compared.
     func isOfThisSystem(_ answer: FreezeAnswer, from member: MemberID) -> Bool {
         guard answer.system != nil || view.upgrade != nil else { return true }
-        return answer.system ?? report(of: member)?.report.systemIdentifier == document?.systemIdentifier
+        return answer.system ?? peers.report(of: member)?.report.systemIdentifier == document?.systemIdentifier
     }
 
     /// Handles a newly committed cluster document, where `former` is the previous one. If the system
@@ -214,4 +210,10 @@ extension UpgradeStatus {
         case .rolledBack: return "\(name) was rolled back: the cluster is on PostgreSQL \(from)"
         }
     }
+}
+
+extension DocumentView {
+    /// Whether the current phase of an upgrade makes clients wait. No Postgres accepts clients, is started or
+    /// is promoted until the upgrade leaves such a phase.
+    var isHeldForUpgrade: Bool { upgrade?.phase.holdsClients ?? false }
 }

@@ -4,7 +4,7 @@ import Consensus
 ///
 /// Cases with large payloads are `indirect` to keep the enum small, because nearly every evaluation of the
 /// rules returns `.wait`.
-enum Action: Hashable, Sendable {
+enum Action: Sendable {
     /// Does nothing for now. The text describes what the node is waiting for, and is nil if the node is idle.
     case wait(String?)
     /// Starts an operation on the local Postgres.
@@ -21,8 +21,6 @@ enum Action: Hashable, Sendable {
     case campaign
     /// Saves a new record of the data directory's state in the agent's state file.
     indirect case write(DataRecord)
-    /// Marks the data directory as needing a new clone or a rewind, and logs an event with the given reason.
-    indirect case giveUp(DataRecord, String)
     /// Proposes a new version of the cluster document to Raft. The text is logged as an event unless it is
     /// empty.
     case propose(ClusterDocument, String)
@@ -31,8 +29,6 @@ enum Action: Hashable, Sendable {
     /// Proposes the given cluster document, which reserves a timeline number for this member's promotion. The
     /// same write of the state file records that the member intends to promote.
     case reserve(ClusterDocument)
-    /// Begins to remove a member that has been unreachable for too long.
-    case removeDead(MemberID, ClusterDocument)
     /// Gives up the Raft leadership so that a successor need not wait for the lease to expire. The local
     /// Postgres must be unable to write: it is dead or in recovery, or all its processes have SIGKILL
     /// pending.
@@ -40,24 +36,23 @@ enum Action: Hashable, Sendable {
     /// Fetches the WAL that this leader lacks from the given standby, up to the given position. That standby
     /// has stopped receiving WAL for the failover.
     case pull(MemberID, Position)
-    case beginSwitchover(MemberID)
-    /// Proposes a switchover that this member has decided on by itself, without an operator's command.
-    indirect case offerSwitchover(ClusterDocument, String)
-    /// Restarts Postgres on this standby to fix a failed readiness check.
-    case restartToRepair
-    /// Switches over to the given member because this primary fails a readiness check.
-    case switchOverToRepair(MemberID)
     /// Steps down as Raft leader without an early release of the lease. The other members must wait for the
     /// lease to expire before they elect a new leader.
     case abdicate(String)
-    /// Makes the proxies hold new client connections during a switchover.
-    case closeClients
-    indirect case orderProxies(MoveOrder)
-    case markSwitchoverStopped
-    case abandonSwitchover(String)
     case exit
     /// Discards the agent's state and starts again as a new instance, which must rejoin the cluster.
     case startOver
+    /// Runs code that belongs to a feature. The closure returns whether the rules are evaluated again in this
+    /// step. A feature declares its actions in an extension of `Action`, beside its rules.
+    case featureStep(@Sendable (inout Node) -> Bool)
+
+    /// Returns a feature's action that always succeeds, so that the rules are evaluated again afterwards.
+    static func update(_ change: @escaping @Sendable (inout Node) -> Void) -> Action {
+        .featureStep { node in
+            change(&node)
+            return true
+        }
+    }
 
     /// The text that `matriarch status` and `matriarch explain` show for this action: what the node is
     /// waiting for, or why Postgres is being killed. It is nil for all other actions.
@@ -78,23 +73,14 @@ extension Node {
         case .wait: return false
         case .order(let order): start(order)
         case .write(let record): write(record)
-        case .giveUp(let record, let reason): giveUpData(record, because: reason)
         case .propose(let document, let text): return propose(document, text)
-        case .removeDead(let member, let document): return beginRemoval(ofDead: member, document)
         case .reserve(let document): return reserveTimeline(by: document)
         case .resume(let document): return resumeAsPrimary(by: document)
         case .release(let target, let text): release(to: target, text)
         case .pull(let member, let position): return beginPull(from: member, position)
-        case .beginSwitchover(let target): switchover.begin(to: target, at: now)
-        case .offerSwitchover(let document, let text): return offerSwitchover(document, text)
-        case .restartToRepair: restartToRepair()
-        case .switchOverToRepair(let successor): return switchOverToRepair(to: successor)
         case .campaign: campaignToWake()
-        case .closeClients: closeClients()
-        case .orderProxies(let order): orderProxies(order)
-        case .markSwitchoverStopped: switchover.postgresStopped()
-        case .abandonSwitchover(let reason): abandonSwitchover(because: reason)
         case .abdicate(let text): abdicate(text)
+        case .featureStep(let step): return step(&self)
         case .cancelOrder(let reason): return awaiting { $0.cancelOrder(because: reason) }
         case .kill(let reason): return awaiting { $0.kill(because: reason) }
         case .arm: return awaiting { $0.arm() }
@@ -134,16 +120,16 @@ extension Node {
 
     private mutating func release(to target: MemberID?, _ text: String) {
         invariant(
-            armedEpoch == nil,
+            fence.armedEpoch == nil,
             "the leader of term \(raft.term) stepped down while "
-                + "matriarch-guard still allowed writes for term \(armedEpoch ?? 0)")
+                + "matriarch-guard still allowed writes for term \(fence.armedEpoch ?? 0)")
         invariant(
-            !isAlive || isDoomed || postgres.state != .primary,
+            !fence.isAlive || fence.isDoomed || postgres.state != .primary,
             "the leader of term \(raft.term) stepped down while Postgres could still write")
         if let target { failover.transferred(to: target, at: now) }
         if let target, isDispensable(for: target) { failover.releasedAsDispensable(raft.term, at: now) }
         record(.released, .notice, text)
-        if isDoomed, let killed = fence.killingSince {
+        if fence.isDoomed, let killed = fence.killingSince {
             switchover.stopBegan(at: killed - switchoverStopTimeout)
         }
         switchover.releasing(raft.term, walEnd: postgres.report?.settled, at: now)

@@ -44,9 +44,8 @@ struct Jobs: Sendable {
     private(set) var foreground: Job?
     private(set) var background: Job?
     private(set) var checkpoint: Job?
-    private(set) var archive: Job?
-    private(set) var upgrade: Job?
-    private(set) var partner: Job?
+    /// The running jobs of all other lanes. Those lanes belong to optional features, and are mostly empty.
+    private var others: [Job] = []
     /// The latest failure of each kind of operation, with the newest last. Each kind has its own entry, so
     /// that two kinds that fail alternately do not reset each other's backoff.
     private var failures: [Failure] = []
@@ -61,7 +60,7 @@ struct Jobs: Sendable {
         var job = Job(id: nextID, order: order, since: now)
         job.ranBesideStop = foreground?.order.kind == .stop
         if order.kind == .stop {
-            for lane in [OrderKind.Lane.background, .checkpoint, .archive, .upgrade] {
+            for lane in OrderKind.Lane.allCases where lane.isInterruptedByStop {
                 self[lane]?.ranBesideStop = true
             }
         }
@@ -101,9 +100,8 @@ struct Jobs: Sendable {
     /// Stores a job's progress report. Returns the job if it is time to log its progress as an event, and nil
     /// otherwise.
     mutating func progressed(_ id: JobID, _ text: String, isWaiting: Bool, at now: Instant) -> Job? {
-        let lane: OrderKind.Lane =
-            checkpoint?.id == id ? .checkpoint : upgrade?.id == id ? .upgrade : .foreground
-        guard let job = self[lane], job.id == id else { return nil }
+        guard let job = running(id), job.order.kind.lane.reportsProgress else { return nil }
+        let lane = job.order.kind.lane
         if job.progress != text { self[lane]?.progressedAt = now }
         self[lane]?.progress = text
         self[lane]?.isWaiting = isWaiting
@@ -117,8 +115,7 @@ struct Jobs: Sendable {
     /// - Parameter error: the reason for the failure, or nil if the job succeeded.
     /// - Returns: the finished job, or nil if no job with this `id` is running.
     mutating func finished(_ id: JobID, error: String?, at now: Instant) -> Job? {
-        let running = [background, checkpoint, archive, upgrade, partner, foreground]
-        guard let job = running.first(where: { $0?.id == id }) ?? nil else { return nil }
+        guard let job = running(id) else { return nil }
         let (kind, count) = (job.order.kind, failureCount(of: job.order.kind))
         self[kind.lane] = nil
         forgetFailures(of: [kind])
@@ -142,26 +139,25 @@ struct Jobs: Sendable {
         failures.removeAll { kinds.contains($0.kind) }
     }
 
-    private subscript(lane: OrderKind.Lane) -> Job? {
+    /// Returns the running job with this `id`, or nil if that job has finished.
+    func running(_ id: JobID) -> Job? {
+        OrderKind.Lane.allCases.lazy.compactMap { self[$0] }.first { $0.id == id }
+    }
+
+    /// The job that is running in the lane; nil if the lane is free.
+    private(set) subscript(lane: OrderKind.Lane) -> Job? {
         get {
-            switch lane {
-            case .foreground: foreground
-            case .background: background
-            case .checkpoint: checkpoint
-            case .archive: archive
-            case .upgrade: upgrade
-            case .partner: partner
-            }
+            if lane == .foreground { return foreground }
+            if lane == .background { return background }
+            if lane == .checkpoint { return checkpoint }
+            return others.first { $0.order.kind.lane == lane }
         }
         set {
-            switch lane {
-            case .foreground: foreground = newValue
-            case .background: background = newValue
-            case .checkpoint: checkpoint = newValue
-            case .archive: archive = newValue
-            case .upgrade: upgrade = newValue
-            case .partner: partner = newValue
-            }
+            if lane == .foreground { return foreground = newValue }
+            if lane == .background { return background = newValue }
+            if lane == .checkpoint { return checkpoint = newValue }
+            others.removeAll { $0.order.kind.lane == lane }
+            if let newValue { others.append(newValue) }
         }
     }
 
@@ -170,4 +166,8 @@ struct Jobs: Sendable {
             failures.count <= OrderKind.allCases.count,
             "two failures are recorded for one kind of operation")
     }
+}
+
+extension Jobs {
+    var failureText: String? { lastFailure.map { "\($0.kind.activity) failed: \($0.reason)" } }
 }

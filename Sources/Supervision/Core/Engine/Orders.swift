@@ -23,47 +23,13 @@ extension Rule {
 }
 
 extension Node {
-    mutating func recordStart(of order: PostgresOrder) {
-        func announce(_ kind: EventKind) { record(kind, .info, "\(me) is \(order.kind.activity)") }
-        switch order {
-        case .checkpoint, .configure, .tendSlots, .archive, .makeRoom, .fetchWAL, .surveySource, .clients,
-            .compareWAL:
-            return
-        case .fetchSlots(let plan):
-            let what = "the logical slots \(plan.slots.joined(separator: ", ")) of \(plan.source.member)"
-            record(
-                .fetchSlots, .notice,
-                "\(me) is copying \(what). The copies become usable when Postgres on \(me) restarts")
-        case .promote(let plan):
-            record(.promote, .notice, "promoting \(me) on timeline \(plan.timeline)")
-        case .follow(let upstream): record(.follow, .info, "\(me) follows \(upstream.member)")
-        case .clone(let plan):
-            let other = plan.backup == nil ? "" : " or the backup repository"
-            record(.clone, .notice, "\(me) is being cloned from \(plan.source.member)\(other)")
-        case .rewind(let plan):
-            record(.rewind, .notice, "\(me) is being rewound to \(plan.source.member)'s timeline")
-        case .stop:
-            guard !switchover.isRunning, let reason = stopWithoutSwitchover else { return announce(.stop) }
-            record(
-                .stop, .warning,
-                "\(me) is stopping Postgres without a switchover. Its agent was told to stop, and could "
-                    + "not hand over the primary role first: \(reason)")
-        case .initialize: announce(.initialize)
-        case .startStandby: announce(.startStandby)
-        case .startPrimary: announce(.startPrimary)
-        case .freeze: announce(.freeze)
-        case .upgrade: announce(.upgrade)
-        }
-    }
-
     mutating func orderProgressed(_ id: JobID, _ text: String, isWaiting: Bool) {
         guard let job = jobs.progressed(id, text, isWaiting: isWaiting, at: now) else { return }
         record(.progress, .info, "\(me) is \(job.order.kind.activity): \(text)")
     }
 
     mutating func orderNoted(_ id: JobID, _ text: String) {
-        let noted = [jobs.foreground, jobs.background, jobs.archive, jobs.upgrade]
-        guard noted.contains(where: { $0?.id == id }) else { return }
+        guard jobs.running(id)?.order.kind.lane.recordsNotes == true else { return }
         record(.note, .notice, "\(me): \(text)")
     }
 
@@ -76,6 +42,4 @@ extension Node {
     /// Returns whether an operation of this kind may start now: either the last attempt did not fail, or the
     /// retry delay after the failure has passed.
     func mayTry(_ kind: OrderKind) -> Bool { jobs.failure(of: kind).map { now >= $0.retryAt } ?? true }
-
-    var failureText: String? { jobs.lastFailure.map { "\($0.kind.activity) failed: \($0.reason)" } }
 }

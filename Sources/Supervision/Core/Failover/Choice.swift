@@ -293,18 +293,15 @@ extension Node {
         _ choice: (member: MemberID, position: Position), _ best: Position, _ document: ClusterDocument,
         _ promotion: Promotion
     ) -> String? {
-        if let lack = lackOfSourceWAL(at: choice.position.lsn, document) { return lack }
+        if let lack = missingExternalWAL(beyond: choice.position.lsn, document) { return lack }
         let lag = choice.position.lsn.behind(furthestKnown(best, document, promotion).lsn)
         guard lag > document.maximumLagOnFailover else { return nil }
         return "\(choice.member) is \(lag.byteSize) behind the last known WAL position. That exceeds "
             + "maximum_lag_on_failover (\(document.maximumLagOnFailover.byteSize)), so it is not "
             + "promoted. Bring back a member "
             + "that has the missing WAL; "
-            + Node.wayOut
+            + Override.wayOut
     }
-
-    /// The hint that ends a message when a promotion is blocked because it could lose acknowledged writes.
-    static let wayOut = "`matriarch failover --force` promotes anyway, and first shows what would be lost"
 
     /// Returns the furthest WAL position that the cluster's history is known to have reached, on any member.
     /// The result is never before `best`, the furthest position that is available now.
@@ -325,11 +322,12 @@ extension Node {
             if document.isFresher(opened, than: known) { known = opened }
         }
         if let begun = document.furthestReservation, document.isFresher(begun, than: known) { known = begun }
-        if let upgrade = document.upgrade, upgrade.phase == .rolledBack, let end = upgrade.stoppedAt,
-            document.isFresher(end, than: known)
-        {
-            known = end
-        }
+        if let end = restoredWALEnd(document), document.isFresher(end, than: known) { known = end }
         return known
     }
+}
+
+extension Override {
+    /// The hint that ends a message when a promotion is blocked because it could lose acknowledged writes.
+    static let wayOut = "`matriarch failover --force` promotes anyway, and first shows what would be lost"
 }

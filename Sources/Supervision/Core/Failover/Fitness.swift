@@ -25,11 +25,6 @@ extension DataState {
 /// Only the Raft leader's Postgres can be the primary, so a member that is unfit to be primary does not
 /// campaign.
 extension Node {
-    func merit(of member: MemberID) -> Merit {
-        let limit: Readiness.Grade = areCollationsUnchecked(on: member) ? .unchecked : .ready
-        return Merit(grade: min(grade(of: member), limit), replayRank: replayRank(of: member))
-    }
-
     /// The reason why this member may not be the Raft leader now; nil when it may.
     ///
     /// Like the voters, the primary region is read from the newest accepted cluster document, which may not
@@ -77,42 +72,31 @@ extension Node {
                     + "Postgres)")
         }
         if let unusable = postgres.report?.unusable { return "\(unusable)" }
-        if postgres.report?.isTorn == true, !mustInstall, !mayCloneAsLeader {
+        if postgres.report?.isTorn == true, !mayLead(despite: .interruptedRewind) {
             return Reason(.temporary, "a rewind of its data was interrupted")
         }
         if isStopping { return "it is being stopped" }
         if let healthUnfit { return "\(healthUnfit)" }
         // A state file that can't be written does not disqualify the current leader, which needs the file
         // only to change the cluster document.
-        if let unwrittenReason, !isLeader { return "\(unwrittenReason)" }
+        if let unwrittenReason = store.unwrittenReason, !isLeader { return "\(unwrittenReason)" }
         if let failedPromotion { return "\(failedPromotion)" }
         if document.systemIdentifier == nil { return nil }
-        if mayCloneAsLeader { return nil }
+        if mayLead(despite: .unusableData) { return nil }
         if store.data.state != .valid { return store.data.state.unfitness }
         if store.data.isStray == true { return "it was promoted or started by hand" }
         if let foreign = foreignSystem { return "\(foreign)" }
-        // During a major upgrade, the reserve is the standby that keeps the old version's data. It may lead,
-        // so that a rollback finds a leader when no member with the new version can lead.
-        if holdsOtherSystem { return isReserve ? nil : upgradeRefusal.map { "\($0)" } }
-        // Diverged WAL does not disqualify the leader of a standby cluster, because that leader is rewound to
-        // match the cluster's source.
-        if holdsLostBranch, !document.followsSource {
+        if isDataSetAside { return mayLead(despite: .setAside) ? nil : dataRefusal.map { "\($0)" } }
+        if holdsLostBranch, !mayLead(despite: .divergedWAL) {
             return "its WAL has diverged: an earlier `matriarch quorum force` abandoned its timeline"
         }
         return nil
     }
 
-    /// Whether this member may lead a standby cluster although it has no usable data. Such a leader can clone
-    /// the cluster's source, but is allowed only if no reachable voter with valid data could lead instead.
-    private var mayCloneAsLeader: Bool {
-        electoralDocument?.followsSource == true && (store.data.state != .valid || holdsOtherSystem)
-            && foreignSystem == nil && nextHead == nil
-    }
-
     /// The cluster document that determines which members may stand for election. Normally that is the
     /// committed document. After `matriarch quorum force`, the forced document counts before it is committed,
     /// because only a leader elected under that document can commit it.
-    private var electoralDocument: ClusterDocument? {
+    var electoralDocument: ClusterDocument? {
         raft.isGenerationCommitted ? document : raft.hard.accepted?.document
     }
 
@@ -123,7 +107,7 @@ extension Node {
     /// expire. The boot wait does not prevent a member from resuming its own role as primary.
     var unfitToTakeOver: Reason? {
         if let unfitAnywhere { return unfitAnywhere }
-        if let upgradeRefusal { return "\(upgradeRefusal)" }
+        if let dataRefusal { return "\(dataRefusal)" }
         if postgres.state == .standby, let why = postgresRefusal {
             return Reason(isKeptBehind ? .keptBehind : .other, why)
         }
@@ -139,7 +123,7 @@ extension Node {
         guard let document, document.systemIdentifier != nil else {
             return document?.voters.all.firstIndex(of: me) ?? 0
         }
-        guard let mine = postgres.report?.position ?? postgres.report?.settled, !holdsOtherSystem else {
+        guard let mine = postgres.report?.position ?? postgres.report?.settled, !isDataSetAside else {
             return document.voters.all.count
         }
         return peers.reports.count { heard in
@@ -164,7 +148,7 @@ extension Node {
         }
         if let failedPromotion { return failedPromotion }
         if isStopping { return "it is being stopped" }
-        if let upgradeRefusal { return upgradeRefusal }
+        if let dataRefusal { return dataRefusal }
         return postgresRefusal ?? postgres.report?.unusable ?? healthUnfit ?? startFailure
     }
 
@@ -178,16 +162,24 @@ extension Node {
 
     /// Whether the cause of `postgresRefusal` is that an operator has paused or delayed WAL replay on
     /// purpose.
-    var isKeptBehind: Bool { postgres.report?.isKeptBehind == true && sourceRefusal == nil }
+    var isKeptBehind: Bool { postgres.report?.isKeptBehind == true && promotionBan == nil }
 
     /// The reason why the local Postgres must not be promoted even though it is healthy; nil when there is
     /// none. The cause can be its settings, deliberately paused or delayed replay, its version, the watchdog,
     /// or `standby_source`.
     var postgresRefusal: String? {
-        if let why = sourceRefusal ?? postgres.report?.unpromotable { return why }
+        if let why = promotionBan ?? postgres.report?.unpromotable { return why }
         if let least = settings.leastLease, let lease = document?.lease, lease < least {
             return "its watchdog_device needs a lease_duration of at least \(least.wholeSeconds)s"
         }
         return document?.durability.isQuorum == true ? settings.unfitForQuorum : nil
+    }
+
+    /// The reason why the health probes rule out this member as a new primary, or nil if they do not.
+    var healthUnfit: String? {
+        // A cluster's only voter is never ruled out. No other member could take over, and this member must be
+        // ready to run the primary as soon as its disk recovers.
+        if isAlone { return nil }
+        return unkillable ?? hang ?? startObstacle
     }
 }

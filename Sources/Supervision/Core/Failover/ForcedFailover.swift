@@ -199,7 +199,7 @@ extension Node {
     }
 
     private func lastHeard(of member: MemberID) -> String {
-        guard let heard = report(of: member) else { return "no contact since this agent started" }
+        guard let heard = peers.report(of: member) else { return "no contact since this agent started" }
         let end = heard.report.position.map { ", at \($0)" } ?? ""
         return "last heard \((now - heard.at).milliseconds / 1000) s ago\(end)"
     }

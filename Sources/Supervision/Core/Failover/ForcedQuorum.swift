@@ -156,7 +156,7 @@ extension Node {
     }
 
     private func holdsValidData(_ member: MemberID) -> Bool {
-        member == me ? store.data.state == .valid : report(of: member)?.report.dataState == .valid
+        member == me ? store.data.state == .valid : peers.report(of: member)?.report.dataState == .valid
     }
 
     /// Whether the WAL of `member` allows its promotion. The WAL must not be on a timeline that was
@@ -168,11 +168,11 @@ extension Node {
 
     private func position(of member: MemberID) -> Position? {
         member == me
-            ? postgres.report?.position ?? postgres.report?.settled : report(of: member)?.report.position
+            ? postgres.report?.position ?? postgres.report?.settled : peers.report(of: member)?.report.position
     }
 
     private func isFit(_ member: MemberID) -> Bool {
-        member == me ? unfitToTakeOver == nil : report(of: member)?.report.unfit == nil
+        member == me ? unfitToTakeOver == nil : peers.report(of: member)?.report.unfit == nil
     }
 
     /// Assigns the roles after a forced quorum to the reachable members (`heard`) of `region`. The voters are
@@ -227,7 +227,7 @@ extension Node {
             return ["the WAL positions of the surviving members are not known"]
         }
         var known = held.position
-        for place in gone.compactMap({ report(of: $0)?.report.position })
+        for place in gone.compactMap({ peers.report(of: $0)?.report.position })
             + [peers.lastPrimary].compactMap({ $0 })
         where document.standing(of: place) == .current && document.isFresher(place, than: known) {
             known = place
@@ -246,7 +246,7 @@ extension Node {
         if rest.syncMembers.count == 1, let last = rest.syncMembers.first,
             last == me
                 ? isKeptBehind
-                : report(of: last)?.report.unfitCode == .keptBehind
+                : peers.report(of: last)?.report.unfitCode == .keptBehind
                     || document.member(last)?.isDelayed == true
         {
             lines.append(
@@ -273,7 +273,7 @@ extension Node {
     /// A message that tells the operator why this member hears neither a Raft leader nor a majority of the
     /// voters, and what to do. Nil when the member is not in that situation.
     var forsakenReason: String? {
-        if let known = duplicateBlockage ?? rollbackBlockage ?? relocationBlockage {
+        if let known = identityBlockage {
             return "\(known.reason): \(known.remedy ?? "")"
         }
         guard raft.isForsaken, isInCluster, let document = raft.hard.accepted?.document,
@@ -319,14 +319,9 @@ extension Node {
         write(record)
     }
 
-    /// Whether `position` is on a timeline that a forced quorum dropped from the cluster's history.
-    func isOnLostBranch(_ position: Position) -> Bool {
-        store.data.lostBranches?.contains { $0.timeline == position.timeline } ?? false
-    }
-
     /// Whether the local WAL ends on a timeline that a forced quorum dropped from the cluster's history.
     var holdsLostBranch: Bool {
-        (postgres.report?.position ?? postgres.report?.settled).map(isOnLostBranch) ?? false
+        (postgres.report?.position ?? postgres.report?.settled).map(store.data.isOnLostBranch) ?? false
     }
 
     /// Forgets the timelines that a forced quorum dropped. This is called once the local Postgres follows the
@@ -378,5 +373,12 @@ extension ClusterDocument {
         for member in gone { next.remove(member, isLeftBehind: self.member(member)?.isLeaving != true) }
         next.overrides.append(override)
         return next
+    }
+}
+
+extension DataRecord {
+    /// Whether `position` is on a timeline that a forced quorum dropped from the cluster's history.
+    func isOnLostBranch(_ position: Position) -> Bool {
+        lostBranches?.contains { $0.timeline == position.timeline } ?? false
     }
 }

@@ -20,7 +20,7 @@ extension Rule {
             guard var configuration = node.managedConfiguration(asPrimary: false) else {
                 return .wait(nil)
             }
-            (configuration.isKnownStandby, configuration.forksToCut) = (node.isKnownStandby, node.forksToCut)
+            (configuration.isKnownStandby, configuration.forksToCut) = (node.store.data.isKnownStandby, node.forksToCut)
             return .order(.startStandby(configuration))
         })
 
@@ -41,7 +41,7 @@ extension Rule {
             node.postgres.state == .standby && node.postgres.report?.gate == .closed
                 && (node.postgres.report?.settled == nil || node.awaitsReplay)
                 && node.postgres.report?.isReplayHeldUp == true
-                && node.armedEpoch == nil && node.mayTry(.freeze)
+                && node.fence.armedEpoch == nil && node.mayTry(.freeze)
         },
         action: { _ in .order(.freeze) })
 
@@ -52,7 +52,7 @@ extension Rule {
             + "position from disk.",
         applies: { node in
             node.postgres.state == .starting && node.postgres.report?.awaitsLog == true
-                && node.armedEpoch == nil
+                && node.fence.armedEpoch == nil
                 && (node.postgres.report?.gate == .closed || node.isHeldFrozen || !node.streamsAsDesired)
                 && node.mayTry(.freeze)
         },
@@ -91,11 +91,9 @@ extension Node {
     /// Whether this member is the Raft leader and must promote a new primary. Before the promotion, the
     /// members must be frozen, which means that they stop receiving WAL.
     var needsFreeze: Bool {
-        guard isLeader, let document, document.systemIdentifier != nil, !isBarredByPause, !isReleased else {
+        guard isLeader, let document, document.systemIdentifier != nil, !isBarredByPause, mayMakePrimary else {
             return false
         }
-        if isHeldForUpgrade || mustUndo || mustInstall || view.refusesWrites { return false }
-        if raft.hard.accepted?.document.demotion != nil { return false }
         // Until the leader has committed an entry of its own term, it does not know which document is final.
         // If either the accepted or the committed document names it as the primary, it may be able to
         // continue in that role, so it must not freeze the standbys yet.
@@ -132,7 +130,7 @@ extension Node {
         guard term == raft.term, raft.leader == sender.member || sender.member == me else { return }
         // The request is ignored while the cluster is being demoted to a standby cluster. A leader that runs
         // Matriarch 0.4 does not know about the demotion, and would promote a member.
-        if view.isDemoting { return }
+        if isPrimaryRetired { return }
         failover.freezeAsked(by: sender.member, in: term)
         if store.data.frozenTerm < term {
             var record = store.data
@@ -185,7 +183,7 @@ extension Node {
             term: owed.term, verdict: verdict, dataState: store.data.state, unpromotable: unpromotable,
             isLastPrimary: document?.primary?.member == me, lastPrimary: peers.lastPrimary)
         answer.begunRecordEnd = postgres.report?.begunRecordEnd
-        answer.system = systemToTell
+        complete(&answer)
         if case .pending = verdict, let end = frozenEndInFiles { answer.stillReplays(upTo: end) }
         if owed.leader == me {
             guard store.ledger.isDataDurable else { return failover.repeatFreezeAnswer() }
@@ -203,8 +201,8 @@ extension Node {
         case .none, .cloning, .rewinding, .joining: return .noData
         case .valid: if store.data.isStray == true { return .noData }
         }
-        if mustInstall || mustUndo { return .pending("a major upgrade is changing its data directory") }
-        if holdsOtherSystem { return .noData }
+        if let dataReplacement { return .pending(dataReplacement) }
+        if isDataSetAside { return .noData }
         guard let guardReport = fence.report else { return .pending("its matriarch-guard does not answer") }
         if guardReport.epoch != nil { return .pending("it is being fenced") }
         guard let report = postgres.report, postgres.state == .standby else {
@@ -216,17 +214,17 @@ extension Node {
         if case .follow? = jobs.foreground?.order { return .pending("it has yet to stop replication") }
         guard report.gate == .closed else { return .pending("the walreceiver is being stopped") }
         guard let settled = report.settled else { return .pending(unsettledReason) }
-        if isOnLostBranch(settled) { return .noData }
+        if store.data.isOnLostBranch(settled) { return .noData }
         // WAL can appear diverged only because it ends in a partial record past the fork. The position is
         // then reported without that record, so that the rest of the WAL still counts.
-        return .frozen(document?.standing(of: settled) == .diverged ? walEnd ?? settled : settled)
+        return .frozen(document?.standing(of: settled) == .diverged ? postgres.walEnd ?? settled : settled)
     }
 
     /// An upper bound for the end of the local WAL, read from the files in pg_wal. It is nil unless
     /// replication has stopped and unfinished replay is the only reason why the exact end is not known yet.
     private var frozenEndInFiles: Position? {
-        guard let report = postgres.report, let end = report.endInFiles, report.gate == .closed, isAlive,
-            armedEpoch == nil, !mustInstall, !mustUndo, !isOnLostBranch(end),
+        guard let report = postgres.report, let end = report.endInFiles, report.gate == .closed, fence.isAlive,
+            fence.armedEpoch == nil, dataReplacement == nil, !store.data.isOnLostBranch(end),
             document?.standing(of: end) != .diverged,
             // Any operation other than the freeze may add WAL that the report does not show yet.
             jobs.foreground == nil || jobs.foreground?.order == .freeze
@@ -237,10 +235,10 @@ extension Node {
     /// The reason why the local Postgres is down and will stay down for now; nil if it runs or may still
     /// start. In this state Postgres receives and acknowledges no WAL, and the end of its WAL is unknown.
     var startFailure: String? {
-        guard !isAlive, postgres.state == .stopped || postgres.state == .absent else { return nil }
+        guard !fence.isAlive, postgres.state == .stopped || postgres.state == .absent else { return nil }
         if let why = postgres.report?.unusable ?? startObstacle { return why }
         if postgres.state == .absent { return "its data directory is gone" }
-        guard jobs.failureCount(of: .startStandby) >= Node.startAttempts else { return nil }
+        guard jobs.failureCount(of: .startStandby) >= Jobs.startAttempts else { return nil }
         return "Postgres does not start: \(jobs.failure(of: .startStandby)?.reason ?? "")"
     }
 
@@ -262,7 +260,7 @@ extension Node {
     /// Whether this standby must restart because settings such as `max_connections` are lower than on the
     /// primary. With such settings it can neither replay WAL nor be promoted.
     var mustRaiseSettings: Bool {
-        guard postgres.state == .standby, armedEpoch == nil, postgres.report?.isBelowRequirements == true,
+        guard postgres.state == .standby, fence.armedEpoch == nil, postgres.report?.isBelowRequirements == true,
             hasUsableData
         else { return false }
         return postgres.startedAt.map { now - $0 >= Node.raiseInterval } ?? true

@@ -10,7 +10,7 @@ extension Node {
         _ frozen: [(MemberID, Position)], _ document: ClusterDocument, _ promotion: Promotion
     ) -> String? {
         if holdsFinal(frozen, document) { return nil }
-        if let lack = lackOfSourceWAL(at: .zero, document) { return lack }
+        if let lack = missingExternalWAL(beyond: .zero, document) { return lack }
         let syncMembers = frozen.filter { !hasGoneBack($0.0, $0.1, document, promotion) }
         if syncMembers.contains(where: { isWholeOfLastPrimary($0.0, $0.1, document) }) { return nil }
         let holders = syncMembers.map(\.0) + branchedOff(before: syncMembers, document, promotion)
@@ -22,7 +22,7 @@ extension Node {
             return "no member is promoted, because an acknowledged write could be lost. At least "
                 + "\(syncSet.frozenNeeded) of \(members) must answer and have usable WAL. These do not: "
                 + "\(away.joined(separator: ", ")). Start or reconnect any member that "
-                + "is down; \(Node.wayOut)"
+                + "is down; \(Override.wayOut)"
         }
         return nil
     }
@@ -70,7 +70,7 @@ extension Node {
     /// shutdown. In a standby cluster that is being promoted, the WAL must instead reach the recorded end of
     /// the source's WAL.
     private func holdsFinal(_ frozen: [(MemberID, Position)], _ document: ClusterDocument) -> Bool {
-        if let end = document.source?.end { return frozen.contains { $0.1.lsn >= end.lsn } }
+        if let end = externalWALEnd(document) { return frozen.contains { $0.1.lsn >= end.lsn } }
         guard let final = switchover.final, final.term + 1 >= raft.term, final.term < raft.term,
             final.position.timeline == document.primary?.timeline
         else { return false }
@@ -106,7 +106,7 @@ extension Node {
         // that was about to follow that primary never had this WAL.
         let written = heard.compactMap(\.self).filter { document.lineage($0.timeline)?.member == member }
         let chosenAt = document.lineages.filter { $0.member == member }.compactMap(\.start)
-        let known = [report(of: member)?.report.position].compactMap(\.self) + written + chosenAt
+        let known = [peers.report(of: member)?.report.position].compactMap(\.self) + written + chosenAt
         // WAL is flushed in pages, so a reported position may lie inside a record that was never completed. A
         // position within that last partial record does not prove that WAL was lost.
         let begun = promotion.answer(of: member)?.begunRecordEnd ?? end.lsn

@@ -74,7 +74,7 @@ extension Node {
     var pausedPrimary: MemberID? {
         guard isLeader, isPaused, raft.canPropose, isFenced,
             let primary = document?.primary?.member, primary != me, isReachable(primary),
-            let heard = report(of: primary)?.report, heard.unfit == nil,
+            let heard = peers.report(of: primary)?.report, heard.unfit == nil,
             document?.voters.contains(primary) == true,
             !failover.wasTransferred(to: primary, within: raft.timings.lease, at: now)
         else { return nil }

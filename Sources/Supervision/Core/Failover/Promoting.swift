@@ -28,7 +28,7 @@ extension Rule {
         name: "open-lineage",
         why: "The successful promotion is being recorded in the cluster, so that standbys may follow the "
             + "new timeline.",
-        applies: { $0.isReservedHere && $0.leadership?.promotion.promoted != nil && $0.isAlive },
+        applies: { $0.isReservedHere && $0.leadership?.promotion.promoted != nil && $0.fence.isAlive },
         action: { node in
             guard let document = node.document, let promoted = node.leadership?.promotion.promoted else {
                 return .wait(nil)
@@ -44,8 +44,8 @@ extension Rule {
         why: "After a failed promotion Postgres is killed: the next attempt needs a new election and a "
             + "new timeline.",
         applies: {
-            $0.isReservedHere && $0.leadership?.promotion.hasFailed == true && $0.isAlive
-                && $0.armedEpoch != nil
+            $0.isReservedHere && $0.leadership?.promotion.hasFailed == true && $0.fence.isAlive
+                && $0.fence.armedEpoch != nil
         },
         action: { _ in .kill("its promotion failed") })
 
@@ -53,7 +53,7 @@ extension Rule {
         name: "promote",
         why: "Promotion is safe now: replication has stopped, a timeline is reserved and fencing is active.",
         applies: { node in
-            node.isReservedHere && node.armedEpoch == node.raft.term && node.postgres.state == .standby
+            node.isReservedHere && node.fence.armedEpoch == node.raft.term && node.postgres.state == .standby
                 && node.store.data.intent == node.promotionIntent
                 && node.leadership?.promotion.promoted == nil
                 && node.leadership?.promotion.hasFailed != true
@@ -61,7 +61,7 @@ extension Rule {
         action: { node in
             guard let document = node.document, let primary = document.primary else { return .wait(nil) }
             var plan = document.promotionPlan(to: primary.timeline)
-            plan.slots = node.slotsToInherit
+            node.complete(&plan)
             return .order(.promote(plan))
         })
 
@@ -70,14 +70,14 @@ extension Rule {
         why: "This member was chosen as primary, and its promotion has not finished.",
         remedy: "read the server log on that member: it shows the promotion's progress or its error",
         applies: { $0.isReservedHere },
-        action: { node in .wait(node.failureText ?? "Postgres is being promoted") })
+        action: { node in .wait(node.jobs.failureText ?? "Postgres is being promoted") })
 
     static let transfer = Rule(
         name: "transfer",
         why: "The Raft leadership is handed to the best candidate for promotion, because "
             + "only the leader can be promoted.",
         applies: { node in
-            guard node.needsFreeze, node.raft.canPropose, node.armedEpoch == nil,
+            guard node.needsFreeze, node.raft.canPropose, node.fence.armedEpoch == nil,
                 case .promote(let member) = node.chooseFreshest()
             else { return false }
             return member != node.me
@@ -135,7 +135,7 @@ extension Rule {
             case .pull(let member, let position):
                 let hint =
                     node.leadership?.promotion.hasRepeatedPull == true
-                    ? ", which has not succeeded so far; \(Node.wayOut)" : ""
+                    ? ", which has not succeeded so far; \(Override.wayOut)" : ""
                 return .wait("fetching WAL from \(member) up to \(position)\(hint)")
             case .promote: return .wait(nil)
             }

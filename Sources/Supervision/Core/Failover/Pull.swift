@@ -7,7 +7,7 @@ extension Rule {
         name: "pull-tail",
         why: "If a member that can't be promoted has the most WAL, that WAL is fetched before the promotion.",
         applies: { node in
-            guard node.needsFreeze, node.raft.canPropose, node.armedEpoch == nil,
+            guard node.needsFreeze, node.raft.canPropose, node.fence.armedEpoch == nil,
                 node.postgres.state == .standby, node.postgres.report?.gate == .closed, node.mayTry(.follow),
                 case .pull = node.chooseFreshest()
             else { return false }
@@ -72,9 +72,7 @@ extension Node {
         leadership?.promotion.beginPull(from: member, upTo: position, at: now)
         var upstream = document.upstream(
             for: mine, named: mine.joiningName, from: source, on: position.timeline)
-        // The member's own report says which TLS certificate it presents. The cluster document may be out of
-        // date on this point, because only a primary updates its list of certificates.
-        if let isOwn = showsOwnCertificate(member) { upstream.tls?.isOwnCertificate = isOwn }
+        complete(&upstream)
         record(
             .pull, .notice,
             "\(me) is fetching missing WAL from \(member), up to position \(position)")

@@ -89,3 +89,18 @@ struct Fence: Sendable {
                 + "\(overthrownTerm), which is later than the current term \(term)")
     }
 }
+
+extension Fence {
+    var isSuspended: Bool { report?.isSuspended == true }
+
+    /// Whether the guard reports that any Postgres process exists. It is false while the guard does not
+    /// answer.
+    var isAlive: Bool { report?.isPostgresAlive ?? false }
+
+    /// Whether Postgres processes still exist, but all have SIGKILL pending and can never run their code
+    /// again.
+    var isDoomed: Bool { isAlive && report?.isDoomed == true }
+
+    /// The Raft term for which the guard permits a primary; nil if the guard is disarmed or does not answer.
+    var armedEpoch: Term? { report?.epoch }
+}

@@ -34,11 +34,11 @@ extension Rule {
         why:
             "Postgres is killed because another member was elected leader: any new write on this "
             + "member would be lost.",
-        applies: { $0.isOverthrown && $0.isAlive },
+        applies: { $0.isOverthrown && $0.fence.isAlive },
         action: { node in
             let leader = node.raft.leader?.name ?? "another member"
             return .kill(
-                "this member's term as leader (\(node.armedEpoch ?? 0)) is over, and \(leader) is "
+                "this member's term as leader (\(node.fence.armedEpoch ?? 0)) is over, and \(leader) is "
                     + "the leader in term \(node.raft.term)")
         })
 
@@ -47,15 +47,15 @@ extension Rule {
         why:
             "Postgres is being killed: this member lost the leadership during its promotion, and "
             + "pg_promote() can't be cancelled.",
-        applies: { $0.isAlive && $0.isPromotionOrphaned },
-        action: { .kill("this member's term as leader (\($0.armedEpoch ?? 0)) ended during the promotion") })
+        applies: { $0.fence.isAlive && $0.isPromotionOrphaned },
+        action: { .kill("this member's term as leader (\($0.fence.armedEpoch ?? 0)) ended during the promotion") })
 
     static let leaseEnding = Rule(
         name: "lease-ending",
         why: "A primary that can't reach a majority of the voters must stop "
             + "before its lease expires.",
         applies: { node in
-            guard node.isAlive, let due = node.demotionDue, node.hasLedHere,
+            guard node.fence.isAlive, let due = node.demotionDue, node.hasLedHere,
                 node.jobs.foreground?.order.kind != .stop
             else { return false }
             return node.now >= due && !node.switchover.isClosed
@@ -72,7 +72,7 @@ extension Rule {
         name: "disarm-the-dead",
         why: "Postgres is down, so the agent withdraws its permission to run as primary. Only a new "
             + "election can restore that.",
-        applies: { $0.armedEpoch != nil && !$0.isAlive && !$0.isEntitledToEpoch },
+        applies: { $0.fence.armedEpoch != nil && !$0.fence.isAlive && !$0.isEntitledToEpoch },
         action: { _ in .disarm })
 
     static let doomedRelease = Rule(
@@ -81,7 +81,7 @@ extension Rule {
             "The killed Postgres processes are stuck on disk I/O but can't write, so the leader can "
             + "safely step down at once.",
         applies: { node in
-            node.isLeader && node.isDoomed && node.armedEpoch == nil
+            node.isLeader && node.fence.isDoomed && node.fence.armedEpoch == nil
                 && (node.switchover.isClosed || !node.switchover.isRunning && node.restartCandidate != nil)
         },
         action: { node in
@@ -99,7 +99,7 @@ extension Rule {
             "Postgres had to stop, but its processes are stuck. This leader lets its lease expire, so "
             + "that another can take over.",
         remedy: "repair the disk on which the Postgres processes are stuck, or reboot the machine",
-        applies: { $0.isLeader && $0.isUnkillable && $0.armedEpoch == nil && !$0.isAlone },
+        applies: { $0.isLeader && $0.unkillable != nil && $0.fence.armedEpoch == nil && !$0.isAlone },
         action: {
             .abdicate(
                 "\($0.unkillable ?? ""). \($0.me) can't confirm that Postgres has stopped, "
@@ -110,7 +110,7 @@ extension Rule {
         name: "kill-unarmed",
         why: "Postgres is being killed to prevent two primaries: it runs as primary without the "
             + "cluster's permission (a lease).",
-        applies: { $0.isAlive && $0.armedEpoch == nil && $0.postgres.state == .primary },
+        applies: { $0.fence.isAlive && $0.fence.armedEpoch == nil && $0.postgres.state == .primary },
         action: { _ in .kill("it runs as primary, but matriarch-guard is not enforcing a lease for it") })
 
     static let arm = Rule(
@@ -119,7 +119,7 @@ extension Rule {
             + "primary's lease expires.",
         applies: { node in
             node.isLeader && node.isPrimaryOnRecord && node.view.primary?.epoch == node.raft.term
-                && node.armedEpoch != node.raft.term && node.leaseAhead && !node.switchover.isRunning
+                && node.fence.armedEpoch != node.raft.term && node.leaseAhead && !node.switchover.isRunning
         },
         action: { _ in .arm })
 
@@ -129,7 +129,7 @@ extension Rule {
         remedy: "bring back a majority of the voters",
         applies: { node in
             node.isLeader && node.isPrimaryOnRecord && node.view.primary?.epoch == node.raft.term
-                && node.armedEpoch != node.raft.term && !node.switchover.isRunning
+                && node.fence.armedEpoch != node.raft.term && !node.switchover.isRunning
         },
         action: { _ in .wait("waiting for a majority of the voters to grant the lease") })
 
@@ -139,7 +139,7 @@ extension Rule {
             + "is about to expire.",
         remedy: "bring back a majority of the voters",
         applies: { node in
-            node.holdsPrimacy && node.postgres.state == .stopped && node.armedEpoch == node.raft.term
+            node.holdsPrimacy && node.postgres.state == .stopped && node.fence.armedEpoch == node.raft.term
                 && !node.switchover.isRunning && node.isLeaseRunningOut
         },
         action: { _ in .wait("no majority of the voters answers, and the lease is about to expire") })
@@ -153,7 +153,7 @@ extension Node {
     /// Whether the local guard still permits a primary for an old term, although another member is or was the
     /// Raft leader in a later term. Any write to the local Postgres would then be lost.
     var isOverthrown: Bool {
-        guard let epoch = armedEpoch else { return false }
+        guard let epoch = fence.armedEpoch else { return false }
         if fence.overthrownTerm >= epoch { return true }
         if let leader = raft.leader, leader != me, raft.term > epoch { return true }
         guard let primary = document?.primary else { return false }
@@ -163,7 +163,7 @@ extension Node {
     /// Whether the guard is armed for a promotion that has not finished, and this member is no longer the
     /// Raft leader of the term in which the promotion began.
     var isPromotionOrphaned: Bool {
-        guard let epoch = armedEpoch else { return false }
+        guard let epoch = fence.armedEpoch else { return false }
         if isLeader, raft.term == epoch { return false }
         guard let document, document.primary?.member == me else { return true }
         return !document.hasOpenPrimary
@@ -172,8 +172,8 @@ extension Node {
     /// Whether this member may restart its dead Postgres as the primary in the term that the guard is armed
     /// for. If it may not, the rule `disarmTheDead` disarms the guard.
     var isEntitledToEpoch: Bool {
-        isLeader && armedEpoch == raft.term && holdsPrimacy && !switchover.isStopped && !isStopping
-            && leaseAhead && !mustLetGo && !view.isDemoting
+        isLeader && fence.armedEpoch == raft.term && holdsPrimacy && !switchover.isStopped && !isStopping
+            && leaseAhead && !mustLetGo && !isPrimaryRetired
     }
 
     /// Whether the local Postgres is certain not to write. The guard must be disarmed, and Postgres must be
@@ -182,8 +182,8 @@ extension Node {
     /// A Postgres that merely does not answer is not fenced until it is dead, because it may be a primary
     /// that the guard is still killing.
     var isFenced: Bool {
-        armedEpoch == nil
-            && (!isAlive || postgres.state == .standby && view.primary?.epoch != raft.term)
+        fence.armedEpoch == nil
+            && (!fence.isAlive || postgres.state == .standby && view.primary?.epoch != raft.term)
     }
 
     /// Whether this agent process is the Raft leader, or has let clients connect to its primary at some time.
@@ -226,17 +226,6 @@ extension Node {
         return max(guardReport.deadline, told ?? guardReport.deadline) - raft.heldTimings.timeToStop
     }
 
-    /// Whether the guard reports that any Postgres process exists. It is false while the guard does not
-    /// answer.
-    var isAlive: Bool { fence.report?.isPostgresAlive ?? false }
-
-    /// Whether Postgres processes still exist, but all have SIGKILL pending and can never run their code
-    /// again.
-    var isDoomed: Bool { isAlive && fence.report?.isDoomed == true }
-
-    /// The Raft term for which the guard permits a primary; nil if the guard is disarmed or does not answer.
-    var armedEpoch: Term? { fence.report?.epoch }
-
     /// Whether this member has no lease, or so little of it is left that a primary would have to begin
     /// shutting down now.
     var isLeaseRunningOut: Bool {
@@ -274,12 +263,10 @@ extension Node {
     /// measured time that it takes to kill a busy Postgres.
     static let deathTimeout = Duration.seconds(1)
 
-    /// Whether Postgres processes still exist `deathTimeout` after they were killed. These processes are
-    /// blocked in the kernel, where they can neither handle a signal nor acknowledge a commit.
-    var isUnkillable: Bool { unkillable != nil }
-
+    /// A description of the fault if Postgres processes have survived a kill, and nil otherwise. Such processes
+    /// are blocked in the kernel, where no signal reaches them and from where they acknowledge nothing.
     var unkillable: String? {
-        guard isAlive, let since = fence.killingSince, now - since >= Node.deathTimeout else { return nil }
+        guard fence.isAlive, let since = fence.killingSince, now - since >= Node.deathTimeout else { return nil }
         return "its Postgres was killed, but some of its processes are stuck in the kernel"
     }
 }

@@ -43,7 +43,7 @@ extension Node {
         // The window must be long enough for the other voters' first `callOtherVoters` message to arrive.
         // With the longest allowed heartbeat interval, that message comes after 0.55 lease durations.
         let window = raft.timings.lease.scaled(by: 0.7)
-        func isHeard(_ voter: MemberID) -> Bool { report(of: voter).map { now - $0.at < window } ?? false }
+        func isHeard(_ voter: MemberID) -> Bool { peers.report(of: voter).map { now - $0.at < window } ?? false }
         guard silence >= window, !voters.isMajority({ $0 == me || isHeard($0) }) else { return }
         drive(.standBack(until: now + Timings.headStart))
     }

@@ -36,7 +36,7 @@ extension Node {
     /// The voters to which the agent must reconnect urgently. The list contains all voters while a lease
     /// renewal is overdue or Postgres is suspended after its lease expired, and is empty otherwise.
     public var urgentVoters: [MemberID] {
-        renewals.isOverdue(at: now) || isSuspended ? document?.voters.all ?? [] : []
+        renewals.isOverdue(at: now) || fence.isSuspended ? document?.voters.all ?? [] : []
     }
 
     /// The result of the lease check of `matriarch doctor`. It is nil if this member is the only voter, or

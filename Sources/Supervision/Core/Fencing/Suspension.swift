@@ -13,7 +13,7 @@ extension Rule {
         why:
             "Postgres was suspended when its lease expired, and is being killed: waking it for a clean "
             + "shutdown could allow writes.",
-        applies: { $0.isSuspended && $0.reasonNotToWake != nil },
+        applies: { $0.fence.isSuspended && $0.reasonNotToWake != nil },
         action: {
             .kill(
                 "its processes were suspended when the primary's lease expired. They can't be "
@@ -24,19 +24,19 @@ extension Rule {
         name: "suspended-campaign",
         why: "Postgres was suspended when its lease expired. To resume, this member must win an "
             + "election, to rule out a new primary.",
-        applies: { $0.isSuspended && ($0.isLeader ? $0.armedEpoch == $0.raft.term : !$0.raft.isResuming) },
+        applies: { $0.fence.isSuspended && ($0.isLeader ? $0.fence.armedEpoch == $0.raft.term : !$0.raft.isResuming) },
         action: { _ in .campaign })
 
     static let suspendedResume = Rule(
         name: "suspended-resume",
         why: "This member was elected again and no other was promoted meanwhile, so it continues as primary.",
-        applies: { $0.isSuspended && $0.raft.canPropose && !$0.holdsPrimacy },
+        applies: { $0.fence.isSuspended && $0.raft.canPropose && !$0.holdsPrimacy },
         action: { .resume($0.documentWithEpoch()) })
 
     static let wake = Rule(
         name: "wake",
         why: "A new election has confirmed this primary, so its suspended processes are resumed.",
-        applies: { $0.isSuspended && $0.holdsPrimacy && $0.leaseAhead }, action: { _ in .arm })
+        applies: { $0.fence.isSuspended && $0.holdsPrimacy && $0.leaseAhead }, action: { _ in .arm })
 
     static let suspended = Rule(
         name: "suspended",
@@ -57,8 +57,6 @@ extension ClusterDocument {
 }
 
 extension Node {
-    var isSuspended: Bool { fence.report?.isSuspended == true }
-
     /// The time at which the guard will kill the suspended Postgres; nil if Postgres is not suspended.
     /// Postgres counts as suspended as soon as the guard's deadline has passed, because the guard's report of
     /// the suspension may arrive later.
@@ -88,15 +86,14 @@ extension Node {
 
     /// The reason why a suspended Postgres must be killed rather than continued; nil if it may continue.
     fileprivate var reasonNotToWake: String? {
-        guard let epoch = armedEpoch, isPrimaryOnRecord, hasOpenLineage, epoch >= view.lineage?.epoch ?? .max
+        guard let epoch = fence.armedEpoch, isPrimaryOnRecord, hasOpenLineage, epoch >= view.lineage?.epoch ?? .max
         else { return "\(me) is no longer the cluster's primary" }
         if Generation(of: epoch) != Generation(of: raft.term) { return "`matriarch quorum force` was run" }
         if isStopping || jobs.foreground != nil {
             return "the agent is shutting down, or is running another operation on Postgres"
         }
-        if view.isDemoting { return "the cluster was demoted to a standby cluster" }
-        if switchover.isRunning { return "a switchover is under way" }
-        return isHeldForUpgrade || holdsOtherSystem ? "an upgrade is under way" : nil
+        if switchover.isRunning, !isPrimaryRetired { return "a switchover is under way" }
+        return reasonToKeepPrimaryDown
     }
 
     mutating func campaignToWake() {
@@ -104,9 +101,7 @@ extension Node {
         drive(.resume)
     }
 
-    mutating func suspensionBegan() {
-        writeTrail.suspended(at: now)
-        if let round = jobs.archive { emit(.cancelOrder(round.id)) }
+    mutating func recordSuspension() {
         record(
             .suspended, .warning,
             "Postgres on \(me) was suspended, because the voters did not renew its lease as primary in "
@@ -141,7 +136,7 @@ extension Node {
     /// Returns whether a probe result should be ignored because it only reflects that Postgres is suspended,
     /// or was suspended until a moment ago.
     func isOfSuspension(_ report: PostgresReport) -> Bool {
-        if report.state == .primary || armedEpoch == nil || !isAlive { return false }
+        if report.state == .primary || fence.armedEpoch == nil || !fence.isAlive { return false }
         if suspendedUntil != nil { return true }
         guard let woke = fence.wokeAt else { return false }
         return report.takenAt <= woke

@@ -14,7 +14,7 @@ extension Rule {
         remedy: Node.ownRemedy,
         applies: { $0.duplicates.original != nil },
         action: { node in
-            if node.isAlive {
+            if node.fence.isAlive {
                 return .kill(
                     "this machine is a duplicate of a member, such as a cloned VM")
             }
@@ -68,7 +68,6 @@ extension Node {
         addressAtStart.flatMap { $0.isSamePlace(as: settings.member.peerAddress) ? nil : $0 }
     }
 
-    var isSoleVoter: Bool { document?.voters.all == [me] }
     private var hearsAnotherMember: Bool { peers.reports.contains { isReachable($0.member) } }
 
     /// Returns the agent process to which this node is connected at the recorded address of the sender's
@@ -156,7 +155,7 @@ extension Node {
         if let original = duplicates.original { return original }
         // If this member is the only voter and other members already follow it at its new address, it must
         // not give way to a machine at the old address. Those members would not reconnect to the old address.
-        let isAccepted = formerAddress != nil && !hasMoved && isSoleVoter && hearsAnotherMember
+        let isAccepted = formerAddress != nil && !hasMoved && isAlone && hearsAnotherMember
         if now - startedAt < Node.searchTime, !isAccepted { return addressAtStart }
         return hasMoved ? myRecord?.peerAddress : nil
     }
@@ -197,7 +196,7 @@ extension Node {
     /// reachable. If its primary accepts writes, the sole voter first gives the other members `searchTime` to
     /// connect.
     mutating func take(_ verdict: DuplicateVerdict) {
-        let isUnfollowed = isSoleVoter && !hearsAnotherMember
+        let isUnfollowed = isAlone && !hearsAnotherMember
         guard verdict.nonce == nonce,
             myRecord?.peerAddress.isSamePlace(as: verdict.original) == true
                 || duplicates.original != nil

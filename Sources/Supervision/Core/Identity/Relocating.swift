@@ -32,7 +32,7 @@ extension Node {
     /// Whether this member is the only voter, has changed its address, and is about to choose a new primary.
     /// A sole voter can elect itself from any address. It must still record its new address first, because
     /// the other members send their WAL positions to the recorded address.
-    fileprivate var isMovedSoleVoter: Bool { hasMoved && isSoleVoter && needsFreeze }
+    fileprivate var isMovedSoleVoter: Bool { hasMoved && isAlone && needsFreeze }
 
     private var possibleVoters: [MemberID] {
         Set([raft.hard.accepted?.document, document].flatMap { $0?.voters.all ?? [] }).sorted()
@@ -185,4 +185,12 @@ extension Node {
         relocation = Relocation()
         persist()
     }
+
+    /// Whether this member's configured address or peer port differs from the one that the cluster document
+    /// records for the member.
+    var hasMoved: Bool { myRecord.map { $0.peerAddress != settings.member.peerAddress } ?? false }
+
+    /// Explains why no leader is elected if the cause is a duplicate machine, a member that was restored to an
+    /// older state, or voters at new addresses. Nil if it is none of these.
+    var identityBlockage: Explanation.Blockage? { duplicateBlockage ?? rollbackBlockage ?? relocationBlockage }
 }

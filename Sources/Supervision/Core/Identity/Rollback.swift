@@ -40,7 +40,7 @@ extension Rule {
         name: "rolled-back-fence",
         why: "This member was restored to an older state (such as a snapshot). Its Postgres is "
             + "killed to prevent a split brain.",
-        applies: { $0.rollback.isRolledBack && $0.isAlive },
+        applies: { $0.rollback.isRolledBack && $0.fence.isAlive },
         action: { _ in
             .kill(
                 "this member was restored to an older state (such as a snapshot), which risks a split brain")
@@ -122,7 +122,7 @@ extension Node {
     /// Returns whether the given member is waiting to be admitted again because it was rolled back. For
     /// another member, the answer comes from its latest status report.
     func isWaitingAsRolledBack(_ member: MemberID) -> Bool {
-        member == me ? rollback.isRolledBack : report(of: member)?.report.rule == Rule.rolledBack.name
+        member == me ? rollback.isRolledBack : peers.report(of: member)?.report.rule == Rule.rolledBack.name
     }
 
     /// The reason and remedy that `matriarch explain` shows when there is no leader and a reachable voter was

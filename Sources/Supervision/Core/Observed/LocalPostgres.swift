@@ -98,3 +98,20 @@ struct LocalPostgres: Sendable {
         invariant(isAlive != false || state == .stopped || state == .absent, "a dead Postgres is \(state)")
     }
 }
+
+extension LocalPostgres {
+    var isReplayPaused: Bool { report?.isReplayPaused == true }
+
+    /// The end of the local WAL without a trailing partial record, or nil while the end is not known. A
+    /// partial record belongs to no history: the old primary died while sending it, and the next primary
+    /// never received the rest.
+    var walEnd: Position? {
+        guard let settled = report?.settled else { return nil }
+        guard report?.hasReplayedAll == true, let whole = report?.replayed else {
+            return settled
+        }
+        return Position(timeline: settled.timeline, lsn: min(whole, settled.lsn))
+    }
+
+    var isStreaming: Bool { report?.streaming ?? false }
+}

@@ -12,7 +12,7 @@ extension Node {
     /// duration. On the leader of a standby cluster, the beacon instead describes the external primary that
     /// the cluster replicates from.
     var freshBeacon: Beacon? {
-        if followsSourceAsLeader { return sourceBeacon }
+        if hasExternalUpstream, isLeader { return externalBeacon }
         guard let beacon = peers.beacon, beacon.beacon.term == raft.term, now - beacon.at < raft.timings.lease
         else {
             return nil
@@ -30,15 +30,11 @@ extension Node {
     /// state receives no events and so has an outdated clock.
     var isForsaken: Bool { !isLeader && now - raft.lastHeard >= raft.timeoutForLeader }
 
-    func report(of member: MemberID) -> HeardReport? {
-        peers.report(of: member)
-    }
-
     /// Returns whether the member's latest status report is more recent than one lease duration or two
     /// seconds, whichever is longer. This node itself always counts as reachable.
     func isReachable(_ member: MemberID) -> Bool {
         if member == me { return true }
-        guard let heard = report(of: member) else { return false }
+        guard let heard = peers.report(of: member) else { return false }
         return now - heard.at < max(raft.timings.lease, .seconds(2))
     }
 
@@ -50,5 +46,13 @@ extension Node {
     var hasPrimaryBeacon: Bool {
         guard let heard = freshBeacon?.primary, let primary = view.primary else { return false }
         return heard.member == primary.member && heard.timeline == primary.timeline
+    }
+
+    var isAlone: Bool { document?.voters.all == [me] }
+
+    /// Whether the reachable voters form a majority without this member. If they do not, a successor could
+    /// not remain the leader after this node stops.
+    var othersAreMajority: Bool {
+        document?.voters.isMajority { $0 != me && isReachable($0) } ?? false
     }
 }

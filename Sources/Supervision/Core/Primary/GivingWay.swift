@@ -77,7 +77,7 @@ extension Node {
     func isDispensable(for successor: MemberID) -> Bool {
         guard isPrimaryOnRecord, !isPaused, let document, document.durability.isQuorum else { return false }
         func runs(_ member: MemberID) -> Bool {
-            guard member != me, isReachable(member), let heard = report(of: member)?.report else {
+            guard member != me, isReachable(member), let heard = peers.report(of: member)?.report else {
                 return false
             }
             return heard.role == .replica && heard.dataState == .valid

@@ -1,21 +1,16 @@
 import Consensus
 
-/// *Opens* the primary, which means that clients are allowed to connect to it, and records the events that
-/// describe the opening.
+/// *Opens* the primary, which means that clients are allowed to connect to it.
 extension Node {
     /// Opens the primary to clients as soon as that is safe, and records the event. Does nothing if the
     /// primary is already open.
     mutating func noteOpening() {
         guard leadership != nil, leadership?.primary.openedAt == nil, writesAsPrimary, let leadership,
-            !view.isDemoting, mayOpen(leadership)
+            !isPrimaryRetired, mayOpen(leadership)
         else { return }
         self.leadership?.primary.opened(at: now)
         postgres.opened()
-        var opening = failoverRecord(leadership)
-        opening.outage = outage(before: opening)
-        emit(.record(opening))
-        recordFailover(opening)
-        alarms.primaryOpened()
+        recordOpening(under: leadership)
         // This Postgres release must not be promoted under synchronous replication, but that is only a
         // warning here. If this member is alone, or all members run the same release, no other member could
         // be the primary.
@@ -35,57 +30,6 @@ extension Node {
         if document?.durability.isQuorum == true { return isSecured }
         return postgres.applied?.isPrimary == true
             || (leadership.primary.isResumed && leadership.primary.diedAt == nil)
-    }
-
-    /// Returns the event that says that this primary accepts writes, with the cause and the duration of each
-    /// phase of the takeover.
-    private func failoverRecord(_ leadership: Leadership) -> EventRecord {
-        var marks = [("detected", leadership.detectedAt), ("elected", leadership.startedAt)]
-        if let frozen = leadership.promotion.majorityFrozenAt { marks.append(("frozen", frozen)) }
-        if let promoted = leadership.promotion.promotedAt, leadership.promotion.promoted != nil {
-            marks.append(("promoted", promoted))
-        }
-        marks.append(("open", now))
-        // If Postgres died while this member was the Raft leader, the phases before its death are left out.
-        var previous = leadership.primary.diedAt ?? leadership.lastHeard
-        // When a standby cluster is promoted, its leader may have been elected months earlier. The phases
-        // then start when the standbys stopped replication.
-        if document?.formerSource != nil, cause(of: leadership) == .founded {
-            previous = max(previous, leadership.promotion.majorityFrozenAt ?? previous)
-        }
-        var phases: [EventRecord.Phase] = []
-        if leadership.primary.diedAt == nil, let closing = switchover.closing, closing.term + 1 == raft.term {
-            phases = [
-                .init(name: "drained", milliseconds: Double(closing.times.drainMilliseconds)),
-                .init(name: "stopped", milliseconds: Double(closing.times.stopMilliseconds)),
-            ]
-            previous = closing.at
-        }
-        for (name, instant) in marks where instant >= previous {
-            let length = Double((instant - previous).nanoseconds) / 1_000_000
-            phases.append(.init(name: name, milliseconds: length))
-            previous = instant
-        }
-        let timeline = document?.primary?.timeline ?? 0
-        var event = newEvent(
-            .open, .notice, "\(me) accepts writes as primary (term \(raft.term), timeline \(timeline))")
-        event.phases = phases
-        event.cause = cause(of: leadership)
-        if view.lineage?.epoch == raft.term, leadership.primary.diedAt == nil, event.cause != .founded {
-            event.former = formerPrimary
-        }
-        return event
-    }
-
-    private func cause(of leadership: Leadership) -> EventRecord.Cause {
-        if leadership.primary.isStoppedForUpgrade { return .returned }
-        if leadership.primary.diedAt != nil { return .postgresEnded }
-        if view.lineage?.epoch != raft.term { return .returned }
-        if let lineage = view.lineage, document?.isFirst(lineage) == true { return .founded }
-        // A switchover whose shutdown was cut short reports no final WAL position, so the term in which the
-        // old primary closed to clients is checked too.
-        if [switchover.final?.term, switchover.closing?.term].contains(raft.term - 1) { return .switchover }
-        return raft.releasedTerm + 1 == raft.term ? .givenUp : .leaderLost
     }
 
     /// Records an event when the first standby streams from this primary after it has opened to clients.

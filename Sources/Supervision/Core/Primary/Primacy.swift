@@ -21,7 +21,7 @@ extension Node {
     /// Whether the local Postgres runs as the cluster's current primary and may write. The guard must be
     /// armed for the current term, and its deadline must not have passed.
     var writesAsPrimary: Bool {
-        holdsPrimacy && isAlive && armedEpoch == raft.term && postgres.state == .primary
+        holdsPrimacy && fence.isAlive && fence.armedEpoch == raft.term && postgres.state == .primary
             && (fence.report.map { now < $0.deadline } ?? false)
     }
 
@@ -46,7 +46,7 @@ extension Node {
     var canReopen: Bool {
         guard isLeader, isPrimaryOnRecord, hasOpenLineage, let primary = view.primary,
             primary.epoch < raft.term, store.data.state == .valid, postgres.state == .stopped,
-            postgres.report?.unusable == nil, postgres.report?.isTorn != true, !holdsOtherSystem
+            postgres.report?.unusable == nil, postgres.report?.isTorn != true, !isDataSetAside
         else { return false }
         guard let position = postgres.report?.settled ?? postgres.report?.position else { return false }
         return position.timeline == primary.timeline && unpromotable == nil && isSureOfItsWAL
@@ -67,15 +67,14 @@ extension Node {
     func managedConfiguration(asPrimary: Bool) -> ManagedConfiguration? {
         var configuration = asPrimary ? view.asPrimary : view.asStandby
         configuration?.savesSpace = space.isSaving
-        if !asPrimary { configuration?.replayDelay = isLastResort ? .zero : replayDelay }
+        if !asPrimary { configuration?.replayDelay = replayDelayToApply }
         return configuration
     }
 
     /// Whether clients may connect to the local primary. Its roles, replication slots and pg_hba.conf are in
     /// force for this term, and it is not closed for a switchover, an upgrade, a restart or a demotion.
     var isOpen: Bool {
-        writesAsPrimary && leadership?.primary.openedAt != nil && !switchover.isClosed && !isHeldForUpgrade
-            && !isClosedForRestart && !view.isDemoting
+        writesAsPrimary && leadership?.primary.openedAt != nil && !switchover.isClosed && mayAdmitClients
     }
 
     /// Whether Postgres was found running, and open to clients, as the primary of an earlier term. Postgres
@@ -84,7 +83,7 @@ extension Node {
     var writesSinceBefore: Bool {
         guard let guardReport = fence.report, let epoch = guardReport.epoch, isPrimaryOnRecord,
             hasOpenLineage,
-            !isOverthrown, !isHeldForUpgrade, !holdsOtherSystem, !isClosedForRestart, !view.isDemoting,
+            !isOverthrown, mayAdmitClients, !isDataSetAside,
             let lineage = view.lineage, !switchover.isRunning, leadership?.primary.diedAt == nil, wasOpened
         else { return false }
         let mayRun = postgres.report == nil || postgres.state == .primary
@@ -104,13 +103,13 @@ extension Node {
     /// This is also true on the leader of a standby cluster. Clients may still have to wait for synchronous
     /// standbys, which may become available only through a change of membership.
     var isConfigured: Bool {
-        headsStandbyCluster
+        leadsWithoutPrimary
             || writesAsPrimary && (postgres.applied?.isPrimary == true || leadership?.primary.openedAt != nil)
     }
 
     /// Whether this member is responsible for changing the members, the voters and the rest of the cluster
     /// document. That is the job of the running primary, or of the leader of a standby cluster.
-    var maintainsCluster: Bool { writesAsPrimary || headsStandbyCluster }
+    var maintainsCluster: Bool { writesAsPrimary || leadsWithoutPrimary }
 
     /// The reachable members that may not know yet that the local Postgres has died. Their proxies keep
     /// routing new clients to this node for one lease after the last heartbeat that they received. After a
@@ -138,5 +137,24 @@ extension Node {
         document.primary?.epoch = raft.term
         document.switchover = document.unfinishedMove(under: me)
         return document
+    }
+
+    /// Whether the data directory is in a state in which the agent may start Postgres as a standby.
+    var hasUsableData: Bool {
+        guard store.data.state == .valid || store.data.state == .joining, postgres.report?.unusable == nil,
+            postgres.report?.isTorn != true, !isDataSetAside
+        else { return false }
+        return !waitsToReopen
+    }
+
+    /// Whether this member was the last primary and may be about to start as the primary again, without a
+    /// promotion. While that is possible, the agent does not start Postgres as a standby.
+    private var waitsToReopen: Bool {
+        guard isPrimaryOnRecord, hasOpenLineage, let primary = view.primary,
+            store.data.frozenTerm <= primary.epoch, isSureOfItsWAL, unfit == nil
+        else { return false }
+        if raft.leader == me { return canReopen || !raft.canPropose }
+        if isPaused { return true }
+        return raft.leader == nil && now - max(raft.lastHeard, startedAt) < raft.timings.promise * 3
     }
 }

@@ -34,9 +34,9 @@ extension Rule {
         why: "A primary that was stopped or fenced must win a new election before it accepts writes again.",
         applies: { node in
             node.isLeader && node.isPrimaryOnRecord && node.view.primary?.epoch == node.raft.term
-                && (node.fence.report?.highestDisarmed ?? 0) >= node.raft.term && node.armedEpoch == nil
+                && (node.fence.report?.highestDisarmed ?? 0) >= node.raft.term && node.fence.armedEpoch == nil
                 && !node.switchover.isRunning
-                && !(node.isAlive && node.postgres.state != .standby)
+                && !(node.fence.isAlive && node.postgres.state != .standby)
         },
         action: { node in
             .release(
@@ -62,7 +62,7 @@ extension Rule {
         name: "start-primary",
         why: "This member is the primary and matriarch-guard is active, so the agent starts Postgres.",
         applies: { node in
-            node.holdsPrimacy && node.postgres.state == .stopped && node.armedEpoch == node.raft.term
+            node.holdsPrimacy && node.postgres.state == .stopped && node.fence.armedEpoch == node.raft.term
                 && !node.switchover.isRunning && node.postgres.report?.unusable == nil
                 && node.startObstacle == nil
                 && node.mayTry(.startPrimary)
@@ -92,7 +92,7 @@ extension Rule {
             "The postmaster has died. The agent kills the remaining backends, so that the failover need "
             + "not wait for them.",
         applies: { node in
-            node.isAlive && node.fence.report?.wasKilled == true && node.holdsPrimacy
+            node.fence.isAlive && node.fence.report?.wasKilled == true && node.holdsPrimacy
                 && node.jobs.foreground == nil && !node.switchover.isRunning && node.canBeSucceeded
         },
         action: { _ in
@@ -107,7 +107,7 @@ extension Rule {
         applies: { $0.holdsPrimacy && !$0.switchover.isRunning && $0.postgres.state != .primary },
         action: { node in
             .wait(
-                node.postgres.report?.unusable ?? node.hang ?? node.startObstacle ?? node.failureText
+                node.postgres.report?.unusable ?? node.hang ?? node.startObstacle ?? node.jobs.failureText
                     ?? node.postgresCondition)
         })
 
@@ -141,7 +141,7 @@ extension Rule {
         why: "A checkpoint is run after a promotion, because pg_rewind and restarts need one on the new "
             + "timeline.",
         applies: { node in
-            node.isConfigured && !node.view.followsSource && node.jobs.checkpoint == nil
+            node.isConfigured && !node.hasExternalUpstream && node.jobs.checkpoint == nil
                 && node.leadership?.primary.isCheckpointed == false
                 && node.postgres.report?.checkpointTimeline != node.document?.primary?.timeline
                 && node.mayTry(.checkpoint) && !node.isOpeningUnderWay
@@ -197,7 +197,7 @@ extension Node {
         else { return false }
         return document.durability.syncSets.allSatisfy { syncSet in
             let there = syncSet.members.count { member in
-                member != me && isReachable(member) && report(of: member)?.report.dataState == .valid
+                member != me && isReachable(member) && peers.report(of: member)?.report.dataState == .valid
             }
             return there >= syncSet.frozenNeeded
         }
@@ -207,9 +207,9 @@ extension Node {
     /// recovery and the standbys' replay run at the same time, and whichever finishes first serves as the
     /// primary.
     fileprivate var isOutrunInRecovery: Bool {
-        guard postgres.state == .starting, holdsPrimacy, armedEpoch == raft.term,
+        guard postgres.state == .starting, holdsPrimacy, fence.armedEpoch == raft.term,
             let run = leadership?.primary,
-            run.restarts > 0, !run.isStoppedForUpgrade, !isStopping, !hasMetLoop
+            run.restarts > 0, !run.isStoppedOnPurpose, !isStopping, !hasMetLoop
         else { return false }
         // If Postgres did not die in this term, the last primary is being started again after an election. It
         // is not abandoned before its start operation has ended.
@@ -222,8 +222,8 @@ extension Node {
     /// another member may do better.
     var mustLetGo: Bool {
         guard let run = leadership?.primary, jobs.foreground == nil else { return false }
-        if run.isStoppedForUpgrade, run.restarts == 0 { return false }
-        if run.diedAt != nil, !isAlive, !breaksLoop, canBeSucceeded { return true }
+        if run.isStoppedOnPurpose, run.restarts == 0 { return false }
+        if run.diedAt != nil, !fence.isAlive, !breaksLoop, canBeSucceeded { return true }
         // In a crash loop that a failover would not cure, Postgres is restarted after every crash, so only
         // starts that fail count towards the limit.
         let attempts = breaksLoop ? jobs.failureCount(of: .startPrimary) : run.restarts

@@ -21,16 +21,17 @@ struct PrimaryRun: Sendable {
     private(set) var isCheckpointed = false
     /// Whether Postgres kept running as the primary from an earlier term into this one.
     private(set) var isResumed = false
-    /// Whether Postgres was stopped for a major upgrade and has not accepted clients since.
-    private(set) var isStoppedForUpgrade = false
+    /// Whether Postgres was stopped for planned work, such as a major upgrade, and has not accepted clients
+    /// since. That stop does not count as a failure.
+    private(set) var isStoppedOnPurpose = false
 
     mutating func resumed() { isResumed = true }
     mutating func starting() { restarts += 1 }
     /// Lowers `restarts` in advance, so that the start after an operator's restart does not count as a failed
     /// start.
     mutating func stoppingForRestart() { restarts -= 1 }
-    mutating func stoppingForUpgrade() { isStoppedForUpgrade = true }
-    mutating func opened(at now: Instant) { (openedAt, restarts, isStoppedForUpgrade) = (now, 0, false) }
+    mutating func stoppingOnPurpose() { isStoppedOnPurpose = true }
+    mutating func opened(at now: Instant) { (openedAt, restarts, isStoppedOnPurpose) = (now, 0, false) }
     mutating func followed(at now: Instant) { followedAt = now }
     mutating func checkpointEnded(succeeded: Bool) { isCheckpointed = succeeded }
     mutating func died(at now: Instant) { (diedAt, openedAt) = (now, nil) }

@@ -8,7 +8,7 @@ extension Rule {
         name: "record-on-its-way",
         why: "The agent writes its next step to the state file before it takes that step.",
         applies: { !$0.store.ledger.isDataDurable && !($0.isStopping && $0.store.isUnwritable) },
-        action: { .wait($0.unwrittenReason ?? "the agent is writing its state file") })
+        action: { .wait($0.store.unwrittenReason ?? "the agent is writing its state file") })
 }
 
 extension Node {

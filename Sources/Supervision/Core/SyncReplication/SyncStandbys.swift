@@ -43,10 +43,6 @@ extension Rule {
 
 /// Decides, on the running primary, which members belong in the synchronous set (protocol: Durability).
 extension Node {
-    /// The maximum lag, in bytes of WAL, with which a standby may join the synchronous set. Commits would
-    /// have to wait until a standby with more lag had caught up.
-    static let readyLag: UInt64 = 16 << 20
-
     /// Whether this member is the running primary and has to maintain a synchronous set. That is the case in
     /// every mode but `off`, including `auto`, which is about to become synchronous.
     var keepsSyncStandbys: Bool {
@@ -92,7 +88,7 @@ extension Node {
         if member == me { return true }
         // The tag `nosync` is ignored for the target of a switchover, as it is for a primary.
         if record.tags.contains("nosync"), document.switchover?.target != member { return false }
-        if view.hasCascades, wantedCascade(of: record, document) != nil { return false }
+        if mustStreamIndirectly(record, document) { return false }
         // A member that is joining again as a new instance has lost its state directory, so it can't be
         // relied on.
         if pendingJoins.contains(where: { $0.member.id == member && $0.member.instance != record.instance }) {
@@ -100,7 +96,7 @@ extension Node {
         }
         let isNear = record.region == countingRegion(document) && !record.neverLeads
         guard isNear || isWantedFar(record.region, document) else { return false }
-        return report(of: member).map { $0.report.dataState == .valid } ?? true
+        return peers.report(of: member).map { $0.report.dataState == .valid } ?? true
     }
 
     /// Whether an operator has asked for synchronous standbys in `region`. The request is ignored while a
@@ -125,21 +121,21 @@ extension Node {
     /// added, unless the only reason is its wait after a reboot. That wait delays the member's votes, and
     /// does not affect the WAL that it acknowledges.
     private func isReady(_ member: MemberID, _ document: ClusterDocument) -> Bool {
-        let isFit = report(of: member)?.report.unfitCode.map { $0 == .bootWait } ?? true
+        let isFit = peers.report(of: member)?.report.unfitCode.map { $0 == .bootWait } ?? true
         return isFit && mayCount(member, document) && keepsUp(member)
     }
 
     private func isCaughtUp(_ member: MemberID) -> Bool {
-        report(of: member)?.report.unfit == nil && keepsUp(member)
+        peers.report(of: member)?.report.unfit == nil && keepsUp(member)
     }
 
     /// Whether `member` streams from this primary with a lag of at most `readyLag`, and runs a Postgres
     /// release that may be promoted under synchronous replication.
     func keepsUp(_ member: MemberID) -> Bool {
         guard isReachable(member), isConnected(member), let flushed = progress(of: member)?.flushed,
-            let mine = postgres.report?.position, report(of: member)?.report.unfitForQuorum == nil
+            let mine = postgres.report?.position, peers.report(of: member)?.report.unfitForQuorum == nil
         else { return false }
-        return flushed.behind(mine.lsn) <= Node.readyLag
+        return flushed.behind(mine.lsn) <= Durability.readyLag
     }
 
     /// Whether the primary region has three members with valid data, which is the condition on which mode
@@ -148,7 +144,7 @@ extension Node {
     private func hasThreeValidMembers(_ document: ClusterDocument) -> Bool {
         document.members.count { member in
             member.kind == .data && !member.isLeaving && member.region == document.primaryRegion
-                && (member.id == me || keepsUp(member.id) || streamsByCascade(member.id))
+                && (member.id == me || keepsUp(member.id) || keepsUpIndirectly(member.id))
         } >= 3
     }
 
@@ -164,7 +160,7 @@ extension Node {
             let stays = counts && mayCount(member, document) && (!dropsSilent || isConnected(member))
             if member == me || stays || isReady(member, document) { members.append(member) }
         }
-        let syncSet = document.syncSet(of: spreadSyncMembers(members, document))
+        let syncSet = document.syncSet(of: narrowSyncCandidates(members, document))
         if durability.mode == .automatic {
             if settings.unfitForQuorum != nil { return nil }
             return members.count >= 3 || hasThreeValidMembers(document) ? syncSet : nil
@@ -201,7 +197,7 @@ extension Node {
     }
 
     private func wasHeard(_ member: MemberID) -> Bool {
-        let last = report(of: member)?.at ?? leadership?.roll.listensSince(member) ?? now
+        let last = peers.report(of: member)?.at ?? leadership?.roll.listensSince(member) ?? now
         return now - max(last, renewals.steadySince) < settings.syncDrop
     }
 
@@ -228,60 +224,13 @@ extension Node {
         writesAsPrimary && raft.canPropose && !switchover.isClosed
     }
 
-    /// On the Raft leader, records an event when the synchronous mode or the synchronous set has changed,
-    /// because that changes the guarantee for acknowledged writes.
-    mutating func tellDurability() {
-        guard isLeader, let durability = document?.durability,
-            let last = syncReplication.changed(to: durability),
-            durability.isQuorum, !durability.isJoint, document?.source == nil,
-            last.current != durability.current || last.mode != durability.mode
-        else { return }
-        let names = durability.current.members.filter { $0 != me }.map(\.name).joined(separator: ", ")
-        if durability.current.acknowledgements == 0 {
-            // When a major upgrade is rolled back, the set's only member is the standby that kept the old
-            // data. The event must name that member, not the leader that committed the rollback.
-            let alone = holdsOtherSystem ? durability.current.members.first ?? me : me
-            record(.durability, .warning, withoutStandby(alone))
-        } else {
-            let change =
-                "the synchronous mode changed from \(last.mode.rawValue) to "
-                + "\(durability.mode.rawValue): "
-            let first = last.mode == durability.mode ? "" : change
-            let need = durability.current.acknowledgements
-            record(.durability, .notice, "\(first)commits on \(me) wait for \(need) of the standbys \(names)")
-        }
-    }
+    /// Whether Postgres should be polled more often than usual, because the agent's next decision waits for
+    /// the synchronous standbys to acknowledge WAL.
+    public var wantsCloseLook: Bool { keepsSyncStandbys && postgres.securedAt != nil && !isSecured }
+}
 
-    /// Returns the message that says that `primary` has no synchronous standby, and what that means for
-    /// commits.
-    private func withoutStandby(_ primary: MemberID) -> String {
-        "no synchronous standby answers \(primary): "
-            + (document?.leastAcknowledgements == 0
-                ? "commits are not replicated synchronously, so no automatic failover is possible "
-                    + "while \(primary) is down"
-                : "commits are blocked until enough synchronous standbys answer")
-    }
-
-    /// The problem to report when the mode is `quorum` or `quorum_strict` but this primary has no synchronous
-    /// standby; nil otherwise.
-    var durabilityProblem: Problem? {
-        guard holdsPrimacy, let document, document.durability.isQuorum, document.source == nil,
-            document.durability.current.acknowledgements == 0
-        else { return nil }
-        let others = document.members.filter {
-            $0.id != me && document.carriesSlots($0) && !$0.tags.contains("nosync")
-        }.map(\.id)
-        var problem = Problem.alarm(
-            .durability, withoutStandby(me), remedy: "bring a standby back, and keep \(me) running until then"
-        )
-        problem.absentees = others.map(\.name)
-        let isPlanned = others.allSatisfy { member in
-            plannedWork(of: member) == .stop
-                || isReachable(member) && report(of: member)?.report.isProgressing == true
-        }
-        if isPlanned { return problem.routine(for: nil) }
-        // A reachable standby is probably restarting or switching to a new primary, and will be back soon.
-        // The problem therefore counts as routine for the first 15 seconds.
-        return others.contains(where: isReachable) ? problem.routine(for: .seconds(15)) : problem
-    }
+extension Durability {
+    /// The maximum lag, in bytes of WAL, with which a standby may join the synchronous set. Commits would
+    /// have to wait until a standby with more lag had caught up.
+    static let readyLag: UInt64 = 16 << 20
 }

@@ -1,0 +1,70 @@
+public import Consensus
+
+// This file decides whether the local primary is reported as writable. The primary needs a valid lease, and
+// the write probe (a test write that the agent commits every second) must have succeeded recently.
+
+extension Node {
+    /// The time until which this node may report itself as the writable primary, or nil if it is not the
+    /// writable primary.
+    public var writableUntil: Instant? {
+        guard isOpen || isResuming, let deadline = fence.report?.deadline, let passed = health.writes.passed,
+            !health.writes.hasFailed
+        else {
+            return nil
+        }
+        return clientBar == nil ? min(deadline, passed + WriteCheck.validity) : nil
+    }
+
+    /// Whether the local primary accepts clients, so that the agent should check with test writes that
+    /// commits complete.
+    public var wantsWriteProbe: Bool { isOpen || isResuming }
+
+    /// Whether a restarted agent has found its primary still accepting clients under the lease of the
+    /// previous agent process, and has not yet taken that primary over in a new Raft term.
+    var isResuming: Bool { writesSinceBefore && postgres.state == .primary && !postgres.wasPrimary }
+
+    /// Whether the agent has only just started and is still waiting for its first probe results. A health
+    /// check would fail during this time even if nothing is wrong.
+    public var isInspecting: Bool {
+        if health.sample == nil { return true }
+        if view.isWitness { return false }
+        guard fence.report != nil, postgres.report != nil else { return true }
+        return wantsWriteProbe && health.writes.passed == nil && !health.writes.hasFailed
+    }
+
+    var isWritable: Bool { writableUntil.map { now < $0 } ?? false }
+
+    /// The reason why the local primary is not writable although it should be accepting clients. It is nil if
+    /// the primary is writable, or if this member is not serving as the primary.
+    var writesStandStill: String? {
+        guard isOpen, !isWritable else { return nil }
+        if let clientBar { return clientBar.reason }
+        if let failure = health.writes.failure {
+            return "the agent's test write to Postgres failed: \(failure)"
+        }
+        guard let passed = health.writes.passed else {
+            return "the agent's first test write to the primary has not committed yet"
+        }
+        return
+            "commits have been blocked for \((now - passed).milliseconds / 1000) s; possible causes: a "
+            + "hung disk, or synchronous standbys that do not acknowledge commits"
+    }
+
+    mutating func watchWrites() { if !wantsWriteProbe { health.writes = WriteCheck() } }
+
+    var stuckWrites: Problem? {
+        guard let opened = leadership?.primary.openedAt,
+            now - (health.writes.passed ?? opened) > WriteCheck.validity, clientBar == nil,
+            let cause = writesStandStill
+        else { return nil }
+        let problem = Problem.alarm(
+            .writesStuck, of: me.name, "\(me): \(cause)",
+            remedy: health.writes.hasFailed
+                ? "read the server log on \(me)"
+                : "check the disk of \(me), and the synchronous standbys in `matriarch status`")
+        // The alarm is delayed while any member is being stopped on purpose. When the whole cluster is shut
+        // down, the primary stops last, so its commits may block after its standbys have gone.
+        let isPlanned = document?.members.contains { plannedWork(of: $0.id) == .stop } == true
+        return isPlanned ? problem.routine(for: StatusReport.outageDelay) : problem
+    }
+}
