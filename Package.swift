@@ -96,8 +96,8 @@ let package = Package(
         // ── decides: pure, no Foundation, no Glibc, no clock, no randomness of its own ──
         library("Units", settings: fast),
         library("Consensus", ["Units"], settings: fast),
-        library("Supervision", ["Consensus"], settings: fast),
         library("Config", ["Consensus"], settings: strict),
+        library("Supervision", ["Config", "Consensus"], settings: fast),
 
         // ── touches the world ──
         library("Platform", ["CLinux", "CSystemd", "Units"], settings: fast),

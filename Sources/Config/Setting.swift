@@ -29,8 +29,6 @@ public struct Setting: Sendable {
     public let key: String
     public let section: Section
     public let change: Change
-    /// Of a shared setting: the first release that knows it. An earlier leader would accept it and drop it.
-    public let since: String?
     /// What is allowed, in words.
     public let allowed: String
     /// One paragraph for people.
@@ -50,12 +48,12 @@ public struct Setting: Sendable {
     init<Value>(
         _ key: String, _ field: any WritableKeyPath<Configuration, Value> & Sendable,
         _ kind: SettingKind<Value>,
-        in section: Section, change: Change, since: String? = nil, default words: String? = nil,
+        in section: Section, change: Change, default words: String? = nil,
         example: String? = nil, defaultVariables variables: [String] = [], help: String
     ) {
         self.key = key
         self.section = section
-        (self.change, self.since) = (change, since)
+        self.change = change
         self.help = help
         self.example = example
         allowed = kind.allowed

@@ -11,7 +11,7 @@ extension Setting {
                 --check-config' prints the longest round-trip time that the lease allows.
                 """),
         Setting(
-            "lease_expiry", \.leaseExpiry, .choice, in: .failover, change: .shared, since: "0.5",
+            "lease_expiry", \.leaseExpiry, .choice, in: .failover, change: .shared,
             help: """
                 What happens to a primary that loses contact with a majority of the voters, and so cannot \
                 renew its lease (see lease_duration). With 'stop', Postgres is killed. With 'suspend', \

@@ -111,7 +111,7 @@ extension Setting {
                 points below the limit.
                 """),
         Setting(
-            "proxy_tls", \.proxyTLS, .choice, in: .cluster, change: .shared, since: "0.6",
+            "proxy_tls", \.proxyTLS, .choice, in: .cluster, change: .shared,
             help: """
                 What the proxy does with the TLS connections of clients. With 'terminate', the proxy \
                 decrypts each connection and opens its own TLS connection to Postgres. With 'passthrough', \
@@ -124,7 +124,7 @@ extension Setting {
                 release 0.6 has 'passthrough'.
                 """),
         Setting(
-            "proxy_sessions", \.proxySessions, .choice, in: .cluster, change: .shared, since: "0.4",
+            "proxy_sessions", \.proxySessions, .choice, in: .cluster, change: .shared,
             help: """
                 What happens to client sessions on proxy_port during a planned change of the primary. With \
                 'keep', the proxy moves sessions to the new primary, together with their settings and \

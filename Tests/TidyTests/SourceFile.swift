@@ -111,7 +111,7 @@ enum PureBlock {
     static let imports: [(target: String, may: [String])] = [
         ("Units", []),
         ("Consensus", ["Units"]),
-        ("Supervision", ["Consensus"]),
+        ("Supervision", ["Config", "Consensus"]),
         ("Config", ["Consensus"]),
         ("Simulator", ["Consensus", "Supervision"]),
     ]

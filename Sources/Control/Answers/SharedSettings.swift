@@ -78,7 +78,7 @@ extension SettingsChange {
         if let value, let problem = configuration.take(value.trimmed, for: setting) {
             throw SettingsRefusal(description: "\(name) = '\(value)': \(problem)")
         }
-        shared.read(from: configuration, into: &self)
+        shared.definition.request(configuration, &self)
     }
 
     private static func isControl(_ scalar: Unicode.Scalar) -> Bool {
@@ -96,5 +96,17 @@ extension SettingsChange {
                     + "\(ConfigurationSources.standardPath) on the node"
             }
         return SettingsRefusal(description: "\(setting.key): \(way)")
+    }
+}
+
+extension SharedSettingLine {
+    /// The lines of `matriarch config show` for the agents' shared settings, in the order of the manual.
+    public static func agentSettings(in document: ClusterDocument) -> [SharedSettingLine] {
+        let now = Configuration.standard.withSharedSettings(of: document)
+        let later = now.withWantedSettings(of: document)
+        return Setting.shared.map { setting in
+            let (value, next) = (setting.text(in: now), setting.text(in: later))
+            return SharedSettingLine(key: setting.key, value: value, becomes: value == next ? nil : next)
+        }
     }
 }

@@ -42,23 +42,7 @@ extension Explanation {
 
 extension Finding {
     fileprivate init(_ problem: Problem) {
-        let subject =
-            switch problem.knownKind {
-            case .noQuorum, .noWrites, .paused, .fewVoters, .durability, .writesStuck: "cluster"
-            case .archiveFails, .archiveGap, .backupDamaged, .backupFails, .backupOld, .verifyFails: "backup"
-            case .diskFilling, .diskReadOnly, .diskSlow, .walSpaceLow: "disk"
-            case .regionDiffers, .restartPending, .settingsRefused: "settings"
-            case .wraparound, .vacuumHeld: "vacuum"
-            case .sourceFails: "source"
-            case .notReady: "readiness"
-            case .checkFails: "checks"
-            case .clockDiffers: "clock"
-            case .slotsUnprotected: "slots"
-            case .tagUnfollowed: "tags"
-            case .versionsDiffer: "versions"
-            case .lag, .certificate: problem.kind
-            default: "member"
-            }
+        let subject = problem.definition?.topic ?? "member"
         let node = problem.member ?? ""
         let text = String(problem.text.trimmingPrefix("\(node): "))
         self.init(problem.severity, subject, text, remedy: problem.remedy, node: node)

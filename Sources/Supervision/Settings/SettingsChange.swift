@@ -37,7 +37,7 @@ public struct SettingsChange: Hashable, Codable, Sendable {
 
     /// Whether the change affects only Postgres settings. The agents base none of their decisions on those
     /// settings.
-    fileprivate var isOfPostgres: Bool { !SharedSetting.allCases.contains { $0.isChanged(by: self) } }
+    fileprivate var isOfPostgres: Bool { !SharedSetting.allCases.contains { $0.definition.isChanged(self) } }
     /// Whether the change does nothing but reset Postgres settings.
     fileprivate var onlyTakesBack: Bool { isOfPostgres && set.isEmpty }
 }
@@ -125,8 +125,8 @@ extension Node {
     /// only the shorter lease would not wait long enough for the old primary to stop writing.
     private func absence(for change: SettingsChange, _ document: ClusterDocument) -> String? {
         let isLonger = change.leaseMilliseconds.map { $0 > document.leaseMilliseconds } ?? false
-        let isNew = [SharedSetting.leaseExpiry, .maximumReplayTime, .proxyTLS]
-            .contains { $0.isChanged(by: change) }
+        let isNew = SharedSetting.allCases.map(\.definition)
+            .contains { $0.mayBeUnknownToMembers && $0.isChanged(change) }
         guard isNew || change.leaseMilliseconds != nil else { return nil }
         let absent = document.servers.map(\.id).filter { member in
             member != me && (peers.report(of: member) == nil || isLonger && !isReachable(member))
@@ -187,7 +187,7 @@ extension Node {
 extension ClusterDocument {
     func changing(_ change: SettingsChange, by leader: NodeSettings) -> ClusterDocument {
         var next = self
-        for setting in SharedSetting.allCases { setting.apply(change, to: &next, by: leader) }
+        for setting in SharedSetting.allCases { setting.definition.apply(change, &next, leader) }
         let gone = Set(change.reset + change.set.map(\.name))
         next.postgresSettings = (postgresSettings.filter { !gone.contains($0.name) } + change.set)
             .sorted { $0.name < $1.name }
@@ -219,7 +219,7 @@ extension ClusterDocument {
     fileprivate func differences(from old: ClusterDocument) -> [String] {
         var lines: [String] = []
         for setting in SharedSetting.allCases {
-            let (before, now) = (setting.text(in: old), setting.text(in: self))
+            let (before, now) = (setting.definition.text(old), setting.definition.text(self))
             if before != now { lines.append("\(setting.key): \(before) → \(now)") }
         }
         for name in Set((old.postgresSettings + postgresSettings).map(\.name)).sorted() {

@@ -132,9 +132,8 @@ final class SettingsHandler: PeerService {
         if node.document?.backup != nil, let reason = SettingsHandler.backupRefusal(to: change) {
             return done(CommandAnswer(verdict: .refused, reason: reason))
         }
-        for setting in Setting.shared
-        where SharedSetting(rawValue: setting.key)?.isChanged(by: change) == true {
-            let refusal = setting.since.flatMap { node.status().refusal(of: setting.key, before: $0) }
+        for setting in SharedSetting.allCases where setting.definition.isChanged(change) {
+            let refusal = node.status().refusal(of: setting.key, before: setting.definition.since)
             if let refusal { return done(CommandAnswer(verdict: .refused, reason: refusal)) }
         }
         let proposal = SettingsProposal(change, security: node.document?.security)

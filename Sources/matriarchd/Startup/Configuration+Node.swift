@@ -21,7 +21,7 @@ extension Configuration {
         settings.wantedRegion = isSet("primary_region") ? primaryRegion : nil
         settings.freshKey = SecureRandom.key()
         settings.timelineGap += Timeline(SecureRandom.seed() % 32)
-        for setting in SharedSetting.allCases { setting.read(from: self, into: &settings.initial) }
+        for setting in SharedSetting.allCases { setting.definition.request(self, &settings.initial) }
         // Data that moves in runs with the settings that it had.
         if !isSet("tuning"), postgresInstance.hasAdoptedUntunedData { settings.initial.tuning = false }
         do { settings.adoptedAccess = try postgresInstance.adoptedAccess() } catch {

@@ -8,10 +8,10 @@ extension Node {
     private static let maintenanceTime = Duration.seconds(3600)
     /// The time within which a restarted agent or a new primary detects a persisting fault again. Until this
     /// time has passed, not finding the fault does not prove that it is gone.
-    private static let settlingTime = Duration.seconds(20)
+    static let settlingTime = Duration.seconds(20)
     /// How long commits must work before the alarm `writes-stuck` is cleared. With this delay, repeated
     /// stalls raise one alarm instead of many.
-    private static let calmTime = Duration.seconds(20)
+    static let calmTime = Duration.seconds(20)
     /// How long the alarm for a failed readiness check is delayed if a restart of Postgres would fix the
     /// failure.
     private static let repairTime = Duration.seconds(45)
@@ -19,11 +19,6 @@ extension Node {
     /// clears alarms during this time, because the change might not reach the other members before the agent
     /// exits.
     static let stoppingTime = Duration.seconds(10)
-    /// The kinds of problems that can block a shutdown. A stopping member raises only these alarms about
-    /// itself, because its other problems are just consequences of the shutdown.
-    private static let stopObstacles: [ProblemKind] = [
-        .walSpaceLow, .postgresHung, .stateUnwritten, .workStalled,
-    ]
     /// The maximum number of problems in a member's status report. The number is limited because every
     /// heartbeat carries these problems.
     private static let reportLimit = 8
@@ -164,61 +159,25 @@ extension Node {
     private func isMine(_ problem: Problem) -> Bool {
         guard problem.isShared else {
             return problem.member == me.name
-                && (!isStopping || Node.stopObstacles.contains(where: problem.isOf))
+                && (!isStopping || problem.definition?.scope == .shutdownObstacle)
         }
         return alarms.speakingSince.map { isAlone || now - $0 >= raft.timings.heartbeat * 4 } ?? false
     }
 
     private func mayBegin(_ problem: Problem, _ status: StatusReport) -> Bool {
-        switch problem.knownKind {
-        // This machine is a duplicate of a member, so it raises only the alarm about the duplication. Its
-        // alarm hook notifies the operators of the original cluster, which has none of the duplicate's other
-        // problems.
-        case _ where duplicates.original != nil: problem.isOf(.duplicateMachine)
-        case .noQuorum: status.firstVoterHeard ?? me.name == me.name
-        // Non-voters send their status reports only to the leader, so without a leader only a voter can be
-        // declared lost. A new leader first waits one lease duration for the reports.
-        case .memberLost:
-            leadership.map { now - $0.startedAt >= raft.timings.lease }
-                ?? (document?.voters.contains(MemberID(problem.member ?? "")) == true)
-        case .diskReadOnly: postgres.applied?.isReadOnly == true
-        case .notReady: readiness.isProven(at: now) || view.isWitness
-        default: true
-        }
+        // A duplicate of a member's machine raises only the alarm about the duplication. Its alarm hook
+        // notifies the operators of the original cluster, which has none of the duplicate's other problems.
+        if duplicates.original != nil { return problem.isOf(.duplicateMachine) }
+        return (problem.definition?.begins ?? .whenFound).isMet(self, problem, status)
     }
-
-    /// The kinds of problems whose end only a primary can detect. Their alarms are cleared when the cluster
-    /// is demoted to a standby cluster, because a standby cluster has no primary.
-    private static let primaryProblems: [ProblemKind] = [
-        .durability, .wraparound, .vacuumHeld, .diskReadOnly, .archiveFails, .backupFails, .backupOld,
-    ]
 
     /// Returns whether an active alarm has really ended, given that the last search did not find its problem.
     /// The problem may still exist but be undetectable at the moment, as an archiving failure is during a
     /// failover.
     private func isOver(_ raised: Alarms.Raised, _ status: StatusReport) -> Bool {
-        let hasSettled = leadership?.primary.openedAt.map { now - $0 >= Node.settlingTime } ?? false
-        let isKnown = !raised.isInherited || now - startedAt >= Node.settlingTime
-        if view.followsSource, Node.primaryProblems.contains(where: raised.problem.isOf) { return true }
-        switch raised.problem.knownKind {
-        case .noWrites, .sourceFails: return status.isInService
-        case .writesStuck: return status.isInService && now - raised.foundAt >= Node.calmTime
-        case .noQuorum: return true
-        case .durability: return isOpen && document?.durability.isJoint == false
-        case .wraparound, .vacuumHeld: return vacuumHorizon != nil
-        case .diskReadOnly: return isOpen && postgres.applied?.isReadOnly == false
-        case .archiveFails: return hasSettled && !archiving.isInDoubt
-        case .backupFails, .backupOld: return hasSettled
-        case .cutOff, .memberDown, .postgresFails: return isServing && fence.report != nil
-        case .notReady: return isKnown && (readiness.isProven(at: now) || view.isWitness)
-        case .diskFilling: return health.report != nil && !space.isFilling
-        case .walSpaceLow: return health.report != nil
-        case .joinRefused: return isInCluster
-        case .postgresHung:
-            let isTimed = !raised.isInherited || now - startedAt >= settings.hangTimeout + Node.settlingTime
-            return isTimed && (freshHealth != nil || health.report?.isCalm != false)
-        default: return isKnown
-        }
+        let definition = raised.problem.definition
+        if view.followsSource, definition?.scope == .primary { return true }
+        return (definition?.ends ?? .whenNotFound).isMet(self, raised, status)
     }
 
     private mutating func recordBeginning(of problem: Problem, text: String) {
@@ -234,7 +193,8 @@ extension Node {
     private mutating func recordEnd(of raised: Alarms.Raised) {
         let (problem, subject) = (raised.problem, raised.problem.member ?? "the cluster")
         alarms.end(problem, in: raft.term)
-        var (kind, text) = problem.knownKind?.ending(on: subject) ?? (.resolved, "\(problem.key) is over")
+        var kind = problem.definition?.endEvent ?? .resolved
+        var text = problem.definition?.endText(subject) ?? "\(problem.key) is over"
         if problem.isShared, problem.member != nil, document?.member(MemberID(subject)) == nil {
             text = "\(subject) was removed"
         } else if problem.isOf(.sourceFails), !view.refusesWrites {
@@ -250,7 +210,7 @@ extension Node {
 }
 
 extension StatusReport {
-    fileprivate var firstVoterHeard: String? { members.first { $0.voter && $0.reachable }?.name }
+    var firstVoterHeard: String? { members.first { $0.voter && $0.reachable }?.name }
 
     /// Returns whether this status report shows that `problem` has ended: either the problem is about an
     /// absent member that is reachable again, or it is about stuck writes and the cluster is in service.

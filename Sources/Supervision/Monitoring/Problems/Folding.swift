@@ -3,7 +3,7 @@
 extension Problem {
     /// Whether this problem's alarm belongs to the whole cluster, and so is raised only once even if the
     /// leader changes. Every other alarm is raised by the affected member itself.
-    var isShared: Bool { member == nil || isOf(.memberLost) || isOf(.memberStopped) }
+    var isShared: Bool { member == nil || definition?.scope == .absentMember }
 
     fileprivate var rank: Int {
         knownKind.flatMap(ProblemKind.allCases.firstIndex) ?? ProblemKind.allCases.count
@@ -11,7 +11,7 @@ extension Problem {
 
     /// Returns whether this problem can be the direct cause of `other`.
     func explains(_ other: Problem) -> Bool {
-        guard let effect = other.knownKind, kind != other.kind, knownKind?.effects.contains(effect) == true
+        guard let effect = other.knownKind, kind != other.kind, definition?.causes.contains(effect) == true
         else { return false }
         if other.part == Checks.Name.vm.rawValue, effect == .checkFails { return false }
         if isOf(.notReady), !Self.disabling.contains(where: { $0.rawValue == part }) { return false }

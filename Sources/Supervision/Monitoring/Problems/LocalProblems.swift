@@ -59,7 +59,7 @@ extension Node {
         if let stalledStop { found.append(stalledStop) }
         if let stuckWrites { found.append(stuckWrites) }
         if let slowDisk { found.append(slowDisk) }
-        if let idleness, !found.contains(where: { $0.knownKind?.effects.contains(.memberDown) == true }) {
+        if let idleness, !found.contains(where: { $0.definition?.causes.contains(.memberDown) == true }) {
             found.append(idleness)
         }
         return found

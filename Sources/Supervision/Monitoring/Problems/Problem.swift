@@ -96,6 +96,8 @@ public struct Problem: Hashable, Codable, Sendable {
 
     public var key: Key { Key(kind: kind, member: member, part: part) }
     public var knownKind: ProblemKind? { ProblemKind(rawValue: kind) }
+    /// How problems of this kind are handled; nil for a kind that only a later release knows.
+    public var definition: ProblemDefinition? { knownKind?.definition }
     public func isOf(_ kind: ProblemKind) -> Bool { self.kind == kind.rawValue }
 
     /// The text of the cause, followed by the texts of all its consequences.

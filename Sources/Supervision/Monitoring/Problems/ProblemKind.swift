@@ -57,74 +57,187 @@ public enum ProblemKind: String, CaseIterable, Sendable {
     case regionDiffers = "region-differs"
     case versionsDiffer = "versions-differ"
 
-    /// The kinds of problems that a problem of this kind can cause.
-    var effects: [ProblemKind] {
-        let idleness: [ProblemKind] = [.memberState, .checkFails, .lag, .slotsUnprotected]
-        let failure: [ProblemKind] =
-            [.notReady, .cutOff, .memberDown, .durability, .writesStuck, .vacuumHeld] + idleness
-        return switch self {
-        case .noQuorum: [.noWrites, .memberLost, .memberStopped, .durability, .writesStuck] + idleness
-        case .noWrites, .sourceFails, .memberState, .writesStuck: idleness
-        case .wraparound: [.writesStuck, .vacuumHeld]
-        case .diskReadOnly: [.diskFilling, .checkFails]
-        case .walSpaceLow: [.diskFilling, .postgresHung, .postgresFails, .stateUnwritten] + failure
-        case .dataUnusable, .failoverLoop, .postgresHung: [.postgresHung, .postgresFails] + failure
-        case .memberLost, .memberStopped, .postgresFails, .misconfigured, .workStalled, .notReady, .cutOff,
-            .memberDown:
-            failure
-        case .diskFilling, .stateUnwritten, .settingsRefused: [.memberState, .checkFails]
-        case .durability: [.writesStuck]
-        case .archiveFails, .backupFails: [.backupFails, .backupOld]
-        default: []
+    /// Everything that Matriarch does with a problem of this kind, apart from detecting it.
+    public var definition: ProblemDefinition {
+        switch self {
+        case .splitBrain:
+            ProblemDefinition(
+                topic: "member", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .resolved, endText: { "the split-brain alarm has ended: \($0) no longer sees two writable sites" })
+        case .duplicateMachine:
+            ProblemDefinition(
+                topic: "member", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .resolved, endText: { "\($0) no longer sees two machines that claim to be the same member" })
+        case .noQuorum:
+            ProblemDefinition(
+                topic: "cluster", causes: [.noWrites, .memberLost, .memberStopped, .durability, .writesStuck] + Self.idleness, scope: .ordinary, begins: .onFirstVoter, ends: .when { _ in true },
+                endEvent: .resolved, endText: { "\($0) reaches a majority of the voters again" })
+        case .noWrites:
+            ProblemDefinition(
+                topic: "cluster", causes: Self.idleness, scope: .ordinary, begins: .whenFound, ends: .inService,
+                endEvent: .resolved, endText: { _ in "clients can write again" })
+        case .wraparound:
+            ProblemDefinition(
+                topic: "vacuum", causes: [.writesStuck, .vacuumHeld], scope: .primary, begins: .whenFound, ends: .when { $0.vacuumHorizon != nil },
+                endEvent: .resolved, endText: clearedText)
+        case .diskReadOnly:
+            ProblemDefinition(
+                topic: "disk", causes: [.diskFilling, .checkFails], scope: .primary, begins: .when { $0.postgres.applied?.isReadOnly == true }, ends: .when { $0.isOpen && $0.postgres.applied?.isReadOnly == false },
+                endEvent: .diskWritable, endText: { _ in "writes are no longer refused for lack of disk space" })
+        case .memberLost:
+            ProblemDefinition(
+                topic: "member", causes: Self.failure, scope: .absentMember, begins: .onceReportsWereDue, ends: .whenNotFound,
+                endEvent: .resolved, endText: { "\($0) is back" })
+        case .memberStopped:
+            ProblemDefinition(
+                topic: "member", causes: Self.failure, scope: .absentMember, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .resolved, endText: { "\($0) is back" })
+        case .joinRefused:
+            ProblemDefinition(
+                topic: "member", causes: [], scope: .ordinary, begins: .whenFound, ends: .when { $0.isInCluster },
+                endEvent: .resolved, endText: clearedText)
+        case .peerRefused:
+            ProblemDefinition(
+                topic: "member", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .resolved, endText: clearedText)
+        case .notUnderstood:
+            ProblemDefinition(
+                topic: "member", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .resolved, endText: clearedText)
+        case .dataUnusable:
+            ProblemDefinition(
+                topic: "member", causes: [.postgresHung, .postgresFails] + Self.failure, scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .resolved, endText: clearedText)
+        case .walSpaceLow:
+            ProblemDefinition(
+                topic: "disk", causes: [.diskFilling, .postgresHung, .postgresFails, .stateUnwritten] + Self.failure, scope: .shutdownObstacle, begins: .whenFound, ends: .when { $0.health.report != nil },
+                endEvent: .walSpaceAgain, endText: { "the WAL disk of \($0) has free space again" })
+        case .diskFilling:
+            ProblemDefinition(
+                topic: "disk", causes: [.memberState, .checkFails], scope: .ordinary, begins: .whenFound, ends: .when { $0.health.report != nil && !$0.space.isFilling },
+                endEvent: .diskSpaceAgain, endText: { "the disks of \($0) have free space again" })
+        case .failoverLoop:
+            ProblemDefinition(
+                topic: "member", causes: [.postgresHung, .postgresFails] + Self.failure, scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .failoverLoopOver, endText: { "the alarm about repeated Postgres failures on \($0) is cleared, and the normal " + "failover rules apply" })
+        case .postgresHung:
+            ProblemDefinition(
+                topic: "member", causes: [.postgresHung, .postgresFails] + Self.failure, scope: .shutdownObstacle, begins: .whenFound, ends: .hangRuledOut,
+                endEvent: .postgresAnswers, endText: { "Postgres on \($0) no longer hangs" })
+        case .postgresFails:
+            ProblemDefinition(
+                topic: "member", causes: Self.failure, scope: .ordinary, begins: .whenFound, ends: .when { $0.isServing && $0.fence.report != nil },
+                endEvent: .resolved, endText: clearedText)
+        case .stateUnwritten:
+            ProblemDefinition(
+                topic: "member", causes: [.memberState, .checkFails], scope: .shutdownObstacle, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .stateWritten, endText: { "\($0) can write its state file again" })
+        case .misconfigured:
+            ProblemDefinition(
+                topic: "member", causes: Self.failure, scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .configuredAgain, endText: { "Postgres on \($0) accepts its agent's connections again" })
+        case .settingsRefused:
+            ProblemDefinition(
+                topic: "settings", causes: [.memberState, .checkFails], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .resolved, endText: clearedText)
+        case .sourceFails:
+            ProblemDefinition(
+                topic: "source", causes: Self.idleness, scope: .ordinary, begins: .whenFound, ends: .inService,
+                endEvent: .streamsAgain, endText: { _ in "the cluster follows the source cluster again" })
+        case .workStalled:
+            ProblemDefinition(
+                topic: "member", causes: Self.failure, scope: .shutdownObstacle, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .workGoesOn, endText: { "the stalled operation on \($0) is no longer stuck" })
+        case .certificate:
+            ProblemDefinition(
+                topic: "certificate", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .resolved, endText: clearedText)
+        case .reindexNeeded:
+            ProblemDefinition(
+                topic: "member", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .resolved, endText: { "\($0) no longer reports indexes that must be rebuilt" })
+        case .memberDiffers:
+            ProblemDefinition(
+                topic: "member", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .resolved, endText: { "\($0) no longer reports that its data_checksums or wal_segment_size differs from " + "the primary's" })
+        case .notReady:
+            ProblemDefinition(
+                topic: "readiness", causes: Self.failure, scope: .ordinary, begins: .when { $0.hasCheckedReadiness }, ends: .readinessChecked,
+                endEvent: .readyAgain, endText: { "\($0) is ready again" })
+        case .cutOff:
+            ProblemDefinition(
+                topic: "member", causes: Self.failure, scope: .ordinary, begins: .whenFound, ends: .when { $0.isServing && $0.fence.report != nil },
+                endEvent: .streamsAgain, endText: { "\($0) receives WAL again" })
+        case .memberDown:
+            ProblemDefinition(
+                topic: "member", causes: Self.failure, scope: .ordinary, begins: .whenFound, ends: .when { $0.isServing && $0.fence.report != nil },
+                endEvent: .resolved, endText: clearedText)
+        case .durability:
+            ProblemDefinition(
+                topic: "cluster", causes: [.writesStuck], scope: .primary, begins: .whenFound, ends: .when { $0.isOpen && $0.document?.durability.isJoint == false },
+                endEvent: .resolved, endText: clearedText)
+        case .writesStuck:
+            ProblemDefinition(
+                topic: "cluster", causes: Self.idleness, scope: .ordinary, begins: .whenFound, ends: .inServiceForAWhile,
+                endEvent: .writesAgain, endText: { _ in "writes commit again" })
+        case .diskSlow:
+            ProblemDefinition(
+                topic: "disk", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .diskSlowOver, endText: { "the alarm about the slow WAL disk of \($0) is cleared. Either that disk is no " + "longer much slower than a failover candidate's, or the disks can't be compared now" })
+        case .vacuumHeld:
+            ProblemDefinition(
+                topic: "vacuum", causes: [], scope: .primary, begins: .whenFound, ends: .when { $0.vacuumHorizon != nil },
+                endEvent: .resolved, endText: clearedText)
+        case .clockDiffers:
+            ProblemDefinition(
+                topic: "clock", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .clockAgrees, endText: { "the alarm about the clock of \($0) is cleared" })
+        case .archiveFails:
+            ProblemDefinition(
+                topic: "backup", causes: [.backupFails, .backupOld], scope: .primary, begins: .whenFound, ends: .when { $0.hasSettledAsPrimary && !$0.archiving.isInDoubt },
+                endEvent: .archivesAgain, endText: { _ in "WAL is archived again" })
+        case .archiveGap:
+            ProblemDefinition(
+                topic: "backup", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .resolved, endText: clearedText)
+        case .backupDamaged:
+            ProblemDefinition(
+                topic: "backup", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .backupSoundAgain, endText: { _ in "the newest backup has no damaged pages" })
+        case .backupFails:
+            ProblemDefinition(
+                topic: "backup", causes: [.backupFails, .backupOld], scope: .primary, begins: .whenFound, ends: .when { $0.hasSettledAsPrimary },
+                endEvent: .resolved, endText: clearedText)
+        case .backupOld:
+            ProblemDefinition(
+                topic: "backup", causes: [], scope: .primary, begins: .whenFound, ends: .when { $0.hasSettledAsPrimary },
+                endEvent: .resolved, endText: clearedText)
+        case .verifyFails:
+            ProblemDefinition(
+                topic: "backup", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .resolved, endText: clearedText)
+        case .memberState: .listedOnly(topic: "member", causes: Self.idleness)
+        case .keptBehind: .listedOnly(topic: "member", causes: [])
+        case .checkFails: .listedOnly(topic: "checks", causes: [])
+        case .lag: .listedOnly(topic: "lag", causes: [])
+        case .slotsUnprotected: .listedOnly(topic: "slots", causes: [])
+        case .restartPending: .listedOnly(topic: "settings", causes: [])
+        case .upgradeWork: .listedOnly(topic: "member", causes: [])
+        case .paused: .listedOnly(topic: "cluster", causes: [])
+        case .fewVoters: .listedOnly(topic: "cluster", causes: [])
+        case .tagUnfollowed: .listedOnly(topic: "tags", causes: [])
+        case .regionDiffers: .listedOnly(topic: "settings", causes: [])
+        case .versionsDiffer: .listedOnly(topic: "versions", causes: [])
         }
     }
 
-    /// Returns the kind and the text of the event that is recorded when a problem of this kind ends.
-    /// `subject` is the name of the affected member, or "the cluster".
-    func ending(on subject: String) -> (kind: EventKind, text: String) {
-        switch self {
-        case .splitBrain:
-            (.resolved, "the split-brain alarm has ended: \(subject) no longer sees two writable sites")
-        case .duplicateMachine:
-            (.resolved, "\(subject) no longer sees two machines that claim to be the same member")
-        case .noQuorum: (.resolved, "\(subject) reaches a majority of the voters again")
-        case .noWrites: (.resolved, "clients can write again")
-        case .memberLost, .memberStopped: (.resolved, "\(subject) is back")
-        case .diskReadOnly: (.diskWritable, "writes are no longer refused for lack of disk space")
-        case .walSpaceLow: (.walSpaceAgain, "the WAL disk of \(subject) has free space again")
-        case .diskFilling: (.diskSpaceAgain, "the disks of \(subject) have free space again")
-        case .failoverLoop:
-            (
-                .failoverLoopOver,
-                "the alarm about repeated Postgres failures on \(subject) is cleared, and the normal "
-                    + "failover rules apply"
-            )
-        case .postgresHung: (.postgresAnswers, "Postgres on \(subject) no longer hangs")
-        case .stateUnwritten: (.stateWritten, "\(subject) can write its state file again")
-        case .misconfigured:
-            (.configuredAgain, "Postgres on \(subject) accepts its agent's connections again")
-        case .sourceFails: (.streamsAgain, "the cluster follows the source cluster again")
-        case .workStalled: (.workGoesOn, "the stalled operation on \(subject) is no longer stuck")
-        case .reindexNeeded: (.resolved, "\(subject) no longer reports indexes that must be rebuilt")
-        case .memberDiffers:
-            (
-                .resolved,
-                "\(subject) no longer reports that its data_checksums or wal_segment_size differs from "
-                    + "the primary's"
-            )
-        case .notReady: (.readyAgain, "\(subject) is ready again")
-        case .cutOff: (.streamsAgain, "\(subject) receives WAL again")
-        case .writesStuck: (.writesAgain, "writes commit again")
-        case .diskSlow:
-            (
-                .diskSlowOver,
-                "the alarm about the slow WAL disk of \(subject) is cleared. Either that disk is no "
-                    + "longer much slower than a failover candidate's, or the disks can't be compared now"
-            )
-        case .clockDiffers: (.clockAgrees, "the alarm about the clock of \(subject) is cleared")
-        case .archiveFails: (.archivesAgain, "WAL is archived again")
-        case .backupDamaged: (.backupSoundAgain, "the newest backup has no damaged pages")
-        default: (.resolved, "the alarm \(rawValue) for \(subject) is cleared")
-        }
-    }
+    /// The problems that a member has merely because it is not serving.
+    private static let idleness: [ProblemKind] = [.memberState, .checkFails, .lag, .slotsUnprotected]
+
+    /// The problems that follow when a member's Postgres fails or can't be reached.
+    private static let failure: [ProblemKind] =
+        [.notReady, .cutOff, .memberDown, .durability, .writesStuck, .vacuumHeld] + idleness
+
+    /// Returns the text for the end of an alarm that has no wording of its own.
+    private func clearedText(_ subject: String) -> String { "the alarm \(rawValue) for \(subject) is cleared" }
 }
