@@ -209,7 +209,8 @@ let package = Package(
             exclude: ["Recorded"]),
         tests("ImportingTests", ["Importing", "Config", "TestSupport"], exclude: ["Samples"]),
         tests("NemesisTests", ["Nemesis"]),
-        .testTarget(name: "TidyTests", dependencies: ["TestSupport"], swiftSettings: fast),
+        .testTarget(
+            name: "TidyTests", dependencies: ["TestSupport"], exclude: ["Snapshots"], swiftSettings: fast),
     ],
     cLanguageStandard: .gnu11
 )

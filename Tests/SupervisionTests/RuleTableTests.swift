@@ -6,9 +6,13 @@ import Testing
 /// The table itself: each edit of it shows up in the snapshot, to be reviewed.
 @Suite struct RuleTableTests {
     @Test func theTableIsTheReviewedOne() throws {
-        let text = Rule.all.map { rule in
-            "\(rule.name)\n    \(rule.why)\n" + (rule.remedy.map { "    to do: \($0)\n" } ?? "")
-        }.joined()
+        var text = ""
+        for phase in RulePhase.all {
+            text += "# \(phase.name)\n" + phase.newAssumptions.map { "# from here on: \($0.text)\n" }.joined()
+            for rule in phase.rules {
+                text += "\(rule.name)\n    \(rule.why)\n" + (rule.remedy.map { "    to do: \($0)\n" } ?? "")
+            }
+        }
         try expectSnapshot(text, at: "Snapshots/rules.txt")
     }
 

@@ -15,30 +15,16 @@ import Testing
         defer { if let digest = stage.digest { print("digest of script \(script.name): \(digest)") } }
         try script.run { command in try stage.run(command) }
         #expect(stage.complaints == [])
+        #expect(stage.recorder.violations == [])
     }
 
     @Test(.tags(.sweep)) func eachRuleDecidesInAScriptAndIsMissedThere() throws {
-        var scripts: [String: [(script: Script, steps: Int)]] = [:]
-        for script in Script.all() {
-            let stage = Stage()
-            var (steps, seen) = (0, Set<String>())
-            _ = try script.holds { command in
-                let text = try stage.run(command)
-                steps += 1
-                for rule in stage.recorder.everyone where seen.insert(rule).inserted {
-                    scripts[rule, default: []].append((script, steps))
-                }
-                return text
-            }
-        }
         for rule in Rule.all {
-            guard let witnesses = scripts[rule.name] else {
-                Issue.record("no script in which \(rule.name) decides")
-                continue
-            }
-            // A script is replayed up to its first difference, so the earliest decision goes first.
-            let isMissed = try witnesses.sorted { $0.steps < $1.steps }.map(\.script).contains { script in
-                let stage = Stage(table: Rule.all.filter { $0.name != rule.name })
+            let witnesses = try ScriptCoverage.scripts(inWhichOneDecides: [rule])
+            #expect(!witnesses.isEmpty, "no script in which \(rule.name) decides")
+            let without = RulePhase.all.replacingRules { $0 === rule ? [] : [$0] }
+            let isMissed = try witnesses.contains { script in
+                let stage = Stage(phases: without)
                 return try !script.holds { command in try stage.run(command) }
             }
             #expect(isMissed, "without \(rule.name) every script reads the same")

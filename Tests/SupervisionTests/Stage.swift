@@ -87,9 +87,9 @@ final class Stage {
     /// More events than this at one instant are a cluster that does not come to rest.
     private static let eventLimit = 300
 
-    init(table: [Rule] = Rule.all) {
+    init(phases: [RulePhase] = RulePhase.all) {
         let recorder = recorder
-        self.table = table.map { rule in
+        table = phases.checkedRules { recorder.violations.append($0) }.map { rule in
             Rule(
                 name: rule.name, why: rule.why, applies: rule.applies,
                 action: { node in
@@ -221,6 +221,8 @@ final class Recorder: @unchecked Sendable {
 
     private var decisions: [Decision] = []
     private(set) var everyone: Set<String> = []
+    /// A sentence for each time that a rule fired while an assumption of its phase was false.
+    var violations: [String] = []
 
     func note(_ rule: String, _ action: Action, before place: Int) {
         everyone.insert(rule)

@@ -103,10 +103,10 @@ import Testing
             page.textLines.filter { $0.hasPrefix("#") }.map { String($0.drop { $0 == "#" || $0 == " " }) }
         }
         #expect(titles.count > 10)
-        let citation = #/\(protocol: ([^);,]+)/#
+        let citation = #/\((?:protocol|docs\/internals\/[a-z-]+\.md): ([^);,]+)/#
         let wrapped = #/\n\s*\/\/\/?\s*/#
         for file in SourceFile.programs {
-            let citing = SourceFile.lines(with: ["(protocol:"], in: file.text).flatMap {
+            let citing = SourceFile.lines(with: ["(protocol:", "(docs/internals/"], in: file.text).flatMap {
                 file.textLines[$0...].prefix(2)
             }
             for match in citing.joined(separator: "\n").replacing(wrapped, with: " ").matches(of: citation) {
