@@ -1,4 +1,4 @@
-/// A member's unique, stable name (`node_name`).
+/// The unique and stable name of a cluster member, which is its `node_name` setting.
 public struct MemberID: Hashable, Comparable, Codable, Sendable, CustomStringConvertible,
     ExpressibleByStringLiteral
 {
@@ -20,19 +20,21 @@ public struct MemberID: Hashable, Comparable, Codable, Sendable, CustomStringCon
     public static func < (left: MemberID, right: MemberID) -> Bool { left.name < right.name }
 }
 
-/// The persistent identity of one state directory, drawn once when it is created.
+/// The persistent ID of one state directory, which is chosen at random when the directory is created.
 ///
-/// Two machines that claim one name differ here; so does a machine whose state was lost.
+/// The ID distinguishes two machines that use the same member name. A machine that has lost its state
+/// directory also gets a new ID.
 public typealias Instance = String
 
-/// Drawn anew at each start of an agent: tells a restarted or cloned candidate from the one that was voted
-/// for.
+/// A random number that is chosen at each start of an agent. It lets a voter distinguish a restarted or
+/// cloned candidate from the candidate that received its vote.
 public typealias BootNonce = UInt64
 
-/// A term of leadership; at most one leader per term.
+/// A Raft term, which is the number of an election. Each term has at most one leader.
 public typealias Term = UInt64
 
-/// Who a message comes from, as the link proved it (not as the message claims).
+/// The identity of a message's sender. It comes from the authenticated connection, not from the content of
+/// the message.
 public struct Sender: Hashable, Sendable {
     public var member: MemberID
     public var instance: Instance

@@ -1,7 +1,8 @@
-/// Ends the process when a property that safety rests on does not hold.
+/// Terminates the process with the message `why` if a condition that safety depends on is false.
 ///
-/// `precondition` loses its message under -O and its check under -Ounchecked; this keeps both. A crash of the
-/// agent is safe: the guard ends Postgres when nobody renews its deadline.
+/// Swift's `precondition` loses its message under `-O` and its check under `-Ounchecked`, whereas this
+/// function keeps both. A crash of the agent is safe, because the separate guard process stops the primary
+/// when the agent no longer renews its deadline.
 @inlinable
 public func invariant(
     _ holds: @autoclosure () -> Bool, _ why: @autoclosure () -> String,

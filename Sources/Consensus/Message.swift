@@ -1,44 +1,49 @@
-/// What members say to each other about leadership and the register (protocol: Messages).
+/// A Raft message between members, about leadership or about the replicated document (protocol: Messages). A
+/// member's stored copy of that document is called its *register*.
 ///
-/// The sender is not part of a message: the link proves it (`Sender`).
+/// A message does not name its sender, because the connection authenticates the sender (see `Sender`).
 public enum Message<Document: RegisterDocument>: Hashable, Codable, Sendable {
-    /// "Would you vote for me in this term?" Changes nothing at the voter.
+    /// Asks whether the receiver would vote for the sender in the given term. The receiver grants no vote and
+    /// keeps its term.
     case preVote(VoteRequest)
     case vote(VoteRequest)
     case voteAnswer(VoteAnswer<Document>)
     case append(Append<Document>)
     case appendAnswer(AppendAnswer)
-    /// From a leader that released: "campaign now".
+    /// Tells the receiver to campaign at once. A leader that has released its term sends this message to its
+    /// chosen successor.
     case timeoutNow(TimeoutNow)
-    /// From a leader that is fenced for good in this term: promises to it no longer bind.
+    /// Announces that the leader has permanently given up this term and can no longer accept writes in it.
+    /// The members that promised to elect no other leader are then free to vote.
     case release(term: Term)
-    /// Without a leader, members offer each other their register so that the newest is not stuck on one
-    /// that cannot lead.
+    /// Passes on the sender's newest entry while there is no leader. Without these offers, the newest entry
+    /// could remain only on a member that cannot lead, and that member would refuse to vote for any
+    /// candidate.
     case offer(term: Term, Entry<Document>, committed: Version)
 }
 
 public struct VoteRequest: Hashable, Codable, Sendable {
-    /// The term that the candidate wants to lead.
+    /// The term in which the candidate wants to be the leader.
     public var term: Term
-    /// The newest entry that the candidate holds on disk.
+    /// The version of the newest entry that the candidate has on disk.
     public var accepted: Version
-    /// The highest term whose leader is known to have released it.
+    /// The highest term that, as far as the candidate knows, its leader has released (given up).
     public var releasedTerm: Term
 }
 
 public struct VoteAnswer<Document: RegisterDocument>: Hashable, Codable, Sendable {
-    /// The voter's own term.
+    /// The voter's current term.
     public var term: Term
-    /// The term that was asked for.
+    /// The term for which the candidate requested the vote.
     public var requestedTerm: Term
     public var isPreVote: Bool
     public var refusal: VoteRefusal?
-    /// The voter's register when it is newer than the candidate's.
+    /// The voter's accepted entry if it is newer than the candidate's, and otherwise nil.
     public var newer: Entry<Document>?
     public var committed: Version
 }
 
-/// Why a voter said no; the names appear in logs and in the scripts of the tests.
+/// The reason why a voter refused a vote or pre-vote. The raw values appear in logs and in test scripts.
 public enum VoteRefusal: String, Hashable, Codable, Sendable {
     case olderTerm = "olderTerm"
     case votedAlready = "votedAlready"
@@ -50,32 +55,38 @@ public enum VoteRefusal: String, Hashable, Codable, Sendable {
     case notAVoter = "notAVoter"
 }
 
+/// The leader's heartbeat, which also replicates its newest entry. One broadcast of appends is called a
+/// *round*.
 public struct Append<Document: RegisterDocument>: Hashable, Codable, Sendable {
     public var term: Term
-    /// Counts the leader's rounds; the answer repeats it, and the lease counts from when that round was
-    /// *sent*.
+    /// The sequence number of the leader's round. The answer repeats this number, because the lease is
+    /// measured from the time at which the answered round was *sent*.
     public var sequence: UInt64
-    /// The leader's newest entry; the entry itself rides along only where the receiver is not known to hold
-    /// it.
+    /// The version of the leader's newest entry. The entry itself is included, in `entry`, only if the leader
+    /// does not know that the receiver has stored it.
     public var version: Version
     public var entry: Entry<Document>?
     public var committed: Version
-    /// The lease that this leader acts on.
+    /// The lease duration that the leader currently uses.
     public var lease: Duration
 }
 
 public struct AppendAnswer: Hashable, Codable, Sendable {
     public var term: Term
-    /// Of the round that is answered; 0 when that was of an older term.
+    /// The sequence number of the round that this message answers, or 0 if that round belonged to an older
+    /// term.
     public var sequence: UInt64
-    /// The newest entry that the sender holds on disk.
+    /// The version of the newest entry that the answering member has on disk.
     public var stored: Version
-    /// Whether that entry's lease is at least the lease of the append: only then the answer extends the
-    /// lease.
+    /// Whether the answering member has a lease duration on disk that is at least as long as the append's.
+    /// Only then does the answer extend the leader's lease, because after a reboot the member delays its vote
+    /// only for the lease duration on its disk.
     public var coversLease: Bool
 }
 
+/// A former leader's request that its chosen successor campaign at once.
 public struct TimeoutNow: Hashable, Codable, Sendable {
-    /// The term that was released; the target ignores any other than its own.
+    /// The term that the leader released. The receiver ignores the message unless this is its current term,
+    /// so that a late message cannot unseat a newer leader.
     public var term: Term
 }

@@ -1,32 +1,37 @@
-/// What of the hard state is known to be on disk (protocol: What is on disk).
+/// A summary of the persistent Raft state (`HardState`) as one write puts it on disk. `Raft.durable` holds
+/// the summary of the last completed write (protocol: What is on disk).
 public struct DurableMark: Hashable, Sendable {
     public var term: Term = 0
     public var accepted: Version = .none
     public var committed: Version = .none
-    /// Whether the vote given in `term`, if any, is on disk too.
+    /// The nonce of the candidate for which this member voted in `term`, or nil if the written state contains
+    /// no vote.
     var votedNonce: BootNonce?
-    /// The longer lease of the two slots: what a restart of the machine would wait for.
+    /// The longer of the lease durations in the accepted and the committed document. After a reboot, the
+    /// member waits out this duration before it votes.
     var longestLease: Duration = .zero
 }
 
-/// The writes on their way to disk, oldest first.
+/// Tracks the writes of the persistent Raft state that were requested but are not yet confirmed, oldest
+/// first.
 struct WriteQueue: Hashable, Sendable {
     struct Write: Hashable, Sendable {
         var token: UInt64
         var mark: DurableMark
     }
 
-    /// More writes than this in flight are learned of together, when the newest is done: later, never
-    /// earlier.
+    /// The maximum number of pending writes that are tracked separately. Beyond this limit, a new write
+    /// replaces the newest tracked one. The replaced write then counts as durable later than it really is,
+    /// but never earlier.
     static let limit = 64
 
     private(set) var known = DurableMark()
     private(set) var pending: [Write] = []
     private var newest: UInt64 = 0
-    /// Whether the hard state changed since the newest write was ordered.
+    /// Whether the persistent state has changed since the last write was requested.
     var isStale = false
 
-    /// Whether everything is on disk.
+    /// Whether every change of the persistent state is on disk.
     var isSettled: Bool { pending.isEmpty && !isStale }
 
     mutating func start(at mark: DurableMark) { known = mark }
@@ -51,8 +56,8 @@ struct WriteQueue: Hashable, Sendable {
 }
 
 extension Raft {
-    /// The only door through which the hard state changes: what it lets through is written before it is
-    /// visible.
+    /// Applies `change` to the persistent state, and marks that state as needing a write. All changes must go
+    /// through this function, so that each is written to disk before another member can rely on it.
     mutating func changeHard(_ change: (inout HardState<Document>) -> Void) {
         change(&hard)
         writes.isStale = true
@@ -61,20 +66,21 @@ extension Raft {
         if isViewStale { viewRegister() }
     }
 
-    /// What a write ordered now puts on disk.
+    /// A summary of the state that a write would put on disk if it were requested now.
     var mark: DurableMark {
         DurableMark(
             term: hard.term, accepted: register.accepted, committed: register.committed,
             votedNonce: hard.votedFor?.nonce, longestLease: register.longestLease)
     }
 
-    /// Orders the write of everything that changed since the last one.
+    /// Requests a write of the persistent state if that state has changed since the last request.
     mutating func flushWrites() {
         guard writes.isStale else { return }
         effects.append(.persist(writes.order(mark)))
     }
 
-    /// Sends what speaks for the current term, or for a vote in it: not before they are on disk.
+    /// Sends `message` only once the current term and this member's vote in that term are on disk. Otherwise
+    /// a member that crashed could forget its vote, and vote twice in one term.
     mutating func sendOnceDurable(_ message: Message<Document>, to member: MemberID) {
         if durable.term == hard.term, durable.votedNonce == hard.votedFor?.nonce {
             effects.append(.send(message, to: member))

@@ -1,15 +1,21 @@
-// The candidate's side of an election (protocol: Election).
+// This file implements the candidate's side of a Raft election (protocol: Election).
+//
+// The *guard* is the process that stops the local primary when the lease expires. It is *armed* while it lets
+// Postgres run as the primary.
 
 extension Raft {
-    /// How long an attempt may take before it is given up; refusals end it sooner.
+    /// How long a candidate waits for votes before it gives up an election attempt. It gives up sooner if too
+    /// many voters refuse.
     var attemptTime: Duration { timings.electionSpread * 2 }
 
-    /// A fitter member goes first: each one delays this member by a step, within the spread.
+    /// The delay that lets better candidates campaign first. Each better candidate adds one `rankStep`, and
+    /// the total stays below `electionSpread`.
     private var rankDelay: Duration {
         min(timings.rankStep * max(0, fitness.rank), timings.electionSpread - timings.rankStep)
     }
 
-    /// When this follower may campaign; nil when something other than time has to happen first.
+    /// The time at which this follower may start a campaign. It is nil if this member is not a follower, or
+    /// must first wait for an event, such as a completed disk write.
     var campaignAt: Instant? {
         guard case .follower(let follower) = role else { return nil }
         guard isVoter(identity), writes.isSettled, standing != .unknown else { return nil }
@@ -17,7 +23,8 @@ extension Raft {
             promiseEnd(against: identity, asking: hard.term + 1, released: releasedTerm)
             ?? .zero
         if let resumeFrom, isGuardArmed {
-            // Whoever runs the armed primary need not wait out its own boot: it asks, the others decide.
+            // A member whose primary is still running under an armed guard skips the wait after a reboot. It
+            // only asks for votes, and the other voters still apply their own checks.
             return max(resumeFrom, bound)
         }
         guard fitness.mayLead else { return nil }
@@ -31,7 +38,8 @@ extension Raft {
         startVote()
     }
 
-    /// As a follower: no campaign before `earliest` and a random part of `spread`.
+    /// Schedules this follower's next campaign for `earliest` plus a random delay of up to `spread`. Does
+    /// nothing if this member is not a follower.
     mutating func campaign(notBefore earliest: Instant, spreadOver spread: Duration) {
         guard case .follower(var follower) = role else { return }
         follower.campaignFrom = earliest + random.duration(upTo: spread)
@@ -64,7 +72,7 @@ extension Raft {
             nextSend: now + timings.heartbeat)
     }
 
-    /// Asks every voter that did not answer yet.
+    /// Sends the vote or pre-vote request to every other voter that has not answered yet.
     private mutating func ask(_ candidate: Candidate) {
         let request = VoteRequest(
             term: candidate.term, accepted: durable.accepted, releasedTerm: releasedTerm)
@@ -92,7 +100,8 @@ extension Raft {
         countVotes(candidate)
     }
 
-    /// Goes on as soon as a majority agreed; gives up as soon as none can agree any more.
+    /// Counts the answers. With a majority, the candidate advances from the pre-vote to the vote, or from the
+    /// vote to leadership. It gives up as soon as the refusals make a majority impossible.
     mutating func countVotes(_ candidate: Candidate) {
         guard let voters = register.voters else { return }
         var granted = candidate.granted
@@ -113,7 +122,8 @@ extension Raft {
         var asking = candidate
         asking.nextSend = now + timings.heartbeat
         role = .candidate(asking)
-        // What waits for a slow disk is not asked twice.
+        // While a write is pending, the first request may still be waiting for a slow disk, so it is not
+        // repeated.
         if writes.isSettled { ask(asking) }
     }
 
@@ -129,29 +139,35 @@ extension Raft {
         }
     }
 
-    /// The register changed under the candidate: its voters may be others now, so it starts over soon.
+    /// Turns a candidate back into a follower that campaigns again soon. This is necessary when the candidate
+    /// accepts a newer document, because that document may list different voters.
     private mutating func abandonCandidacy() {
         guard case .candidate = role else { return }
         role = .follower(Follower(campaignFrom: now))
         campaign(notBefore: now, spreadOver: timings.rankStep)
     }
 
+    /// Postpones this member's next campaign until at least `end`, and abandons a pre-vote that is in
+    /// progress.
     mutating func standBack(until end: Instant) {
         if case .candidate(let candidate) = role, candidate.isPreVote { abandonCandidacy() }
         guard case .follower(let follower) = role, follower.campaignFrom < end else { return }
         campaign(notBefore: end, spreadOver: timings.rankStep)
     }
 
+    /// Whether this member is trying to be re-elected because its primary is still running under an armed
+    /// guard.
     public var isResuming: Bool { resumeFrom != nil && isGuardArmed }
 
-    /// Starts to campaign for the guard's own epoch in a higher term (protocol: Resume).
+    /// Starts campaigning for a higher term, so that a restarted agent can keep the primary that is still
+    /// running under its armed guard (protocol: Resume).
     mutating func resume() {
         if !isLeader { resumeFrom = now }
     }
 }
 
 extension VoteRefusal {
-    /// Whether the same question may well get another answer within a fraction of a lease.
+    /// Whether the voter is likely to answer the same request differently within a fraction of a lease.
     var passesSoon: Bool {
         switch self {
         case .promised, .bootWait, .guardUnknown, .olderRegister, .olderTerm: true

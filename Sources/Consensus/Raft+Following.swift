@@ -1,8 +1,10 @@
-// A follower's side of a leader's rounds (protocol: Leases; The register).
+// This file dispatches incoming Raft messages, and implements how a follower answers the leader's appends
+// (protocol: Leases; The register). One numbered broadcast of appends is called a *round*.
 
 extension Raft {
     mutating func receive(_ message: Message<Document>, from sender: Sender) {
-        // A second machine under the own name; the links refuse it, and here it has no voice either.
+        // A message under this member's own name comes from a second machine that uses the same name. The
+        // connection layer already refuses such a peer, and its messages are ignored here as well.
         guard sender.member != identity.member, meets(message, from: sender) else { return }
         switch message {
         case .preVote(let request): answerPreVote(request, from: sender)
@@ -20,7 +22,9 @@ extension Raft {
     private mutating func received(_ append: Append<Document>, from sender: Sender) {
         adoptIfHigher(append.term)
         guard append.term == hard.term else {
-            // Rounds are counted anew in each term: to one of the sender's own it would seem to answer.
+            // The append belongs to an older term, so the answer names round 0. Round numbers restart in each
+            // term. If the sender now leads the current term, it could mistake the old number for one of its
+            // new rounds.
             return send(answerTo: 0, lease: nil, sender.member)
         }
         guard follow(sender, append) else { return }
@@ -30,7 +34,8 @@ extension Raft {
         send(answerTo: append.sequence, lease: append.lease, sender.member)
     }
 
-    /// Takes `sender` for the leader of the current term; false when that is another one.
+    /// Records `sender` as the leader of the current term, and becomes its follower. Returns false if this
+    /// member already knows a different leader of the term, or is the leader itself.
     private mutating func follow(_ sender: Sender, _ append: Append<Document>) -> Bool {
         var follower: Follower
         switch role {
@@ -45,7 +50,8 @@ extension Raft {
             follower.heard = .init(sequence: append.sequence, lease: append.lease)
         }
         resumeFrom = nil
-        // A round that was still under way when its term was released says nothing about a living leader.
+        // An append that was still in transit when its leader released (gave up) the term is no evidence of
+        // an active leader, so it must not postpone the election.
         if append.term > releasedTerm { heardLeader(&follower, lease: append.lease) }
         role = .follower(follower)
         return true
@@ -57,10 +63,11 @@ extension Raft {
         follower.campaignFrom = promiseEnd(for: lease) + random.duration(upTo: timings.rankStep)
     }
 
-    /// `lease` nil: the round was of an older term, and nothing was promised.
+    /// Sends `leader` the answer to the round with the number `sequence`. `lease` is the round's lease
+    /// duration, or nil if the round belonged to an older term and this member promised nothing.
     ///
-    /// Waits for no disk, but for that of a new term: the lease of a leader must not hang on the fsync of a
-    /// voter.
+    /// The answer waits for the disk only if the current term has not been written yet. Otherwise a slow
+    /// fsync on a voter could cost the leader its lease.
     private mutating func send(answerTo sequence: UInt64, lease: Duration?, _ leader: MemberID) {
         let covers = lease.map { durable.longestLease >= $0 } ?? false
         let answer = AppendAnswer(
@@ -73,7 +80,8 @@ extension Raft {
         }
     }
 
-    /// An entry reached the disk: says so at once instead of with the next round.
+    /// Answers the leader's latest round again after an entry has reached the disk, so that the leader can
+    /// commit the entry without waiting for the next round.
     mutating func answerAgain(_ follower: Follower) {
         guard let leader = follower.leader, let heard = follower.heard else { return }
         send(answerTo: heard.sequence, lease: heard.lease, leader.member)

@@ -1,6 +1,11 @@
-// Going on without a majority that is gone for good (protocol: A new generation).
+// This file lets the surviving members continue after the majority of the voters is permanently lost
+// (protocol: A new generation).
+//
+// The command `matriarch quorum force` starts a new *generation*, which is a new range of Raft terms with a
+// new set of voters. Votes from different generations are never counted together.
 
-/// A leader of an older generation, as long as its rounds keep coming: it has a majority without this member.
+/// A leader of an older generation whose heartbeats this member keeps receiving. A leader without a majority
+/// steps down, so continued heartbeats show that this leader has a majority without this member.
 struct OlderLeader: Hashable, Sendable {
     var sender: Sender
     var term: Term
@@ -11,19 +16,22 @@ struct OlderLeader: Hashable, Sendable {
 extension Raft {
     public var generation: Generation { Generation(of: hard.term) }
 
-    /// Whether somebody was elected in this generation and committed its register.
+    /// Whether this member knows that a leader was elected in the current generation and committed an entry.
     public var isGenerationCommitted: Bool { Generation(of: register.committed.term) == generation }
 
-    /// How long whoever heard a leader keeps out of a new generation: long enough for the others to elect
-    /// one, if they can.
+    /// How long a member must have heard no leader before it may start a new generation or join an
+    /// uncommitted one. The time is long enough for the other members to elect a leader if they still have a
+    /// majority.
     public var timeoutForLeader: Duration { timings.promise * 3 }
 
-    /// No leader was heard for so long that there is none, and no majority to elect one.
+    /// Whether this member has heard no leader for `timeoutForLeader`. It then assumes that there is no
+    /// leader, and no majority that could elect one.
     public var isForsaken: Bool { !isLeader && now - lastHeard >= timeoutForLeader }
 
-    /// Begins a generation with `document`, whatever the voters of before would say to it.
+    /// Starts a new generation with `document`, without the consent of the previous voters.
     ///
-    /// It is accepted here and nothing more: its own voters elect who commits it.
+    /// This member only accepts the document. The voters that the document lists must then elect a leader,
+    /// which commits it.
     mutating func force(_ document: Document) {
         guard isForsaken, register.accepted != .none else { return }
         adopt(generation.next(begunBy: identity.instance).firstTerm)
@@ -41,9 +49,11 @@ extension Raft {
         Generation(of: message.term) > generation
     }
 
-    /// Between generations no voice counts. What passes is the later register, together with its term.
+    /// Filters incoming messages by generation. A message from another generation is dropped, so that its
+    /// vote or acknowledgement never counts. The only exception is a message that carries an entry of a later
+    /// generation, which this member may adopt together with its term.
     ///
-    /// - Returns: whether the message is to be taken like any other.
+    /// - Returns: Whether the caller should process the message normally.
     mutating func meets(_ message: Message<Document>, from sender: Sender) -> Bool {
         if isOfThisGeneration(message) { return true }
         if Generation(of: message.term) < generation {
@@ -53,15 +63,19 @@ extension Raft {
         return adoptsGeneration(of: message, isForsaken: isForsaken)
     }
 
-    /// Whether this member takes over the later generation that the message comes from.
+    /// Whether this member should join the later generation from which `message` comes.
     public func adoptsGeneration(of message: Message<Document>, isForsaken: Bool) -> Bool {
         guard let (entry, committed) = message.register,
             Generation(of: entry.version.term) == Generation(of: message.term)
         else { return false }
-        // Nobody leaves a leader for what may never be committed.
+        // A member that may still have a leader joins only a committed generation. Otherwise it could abandon
+        // a working majority for a generation that never commits.
         return committed >= entry.version || isForsaken || register.accepted == .none
     }
 
+    /// Handles a message from an older generation. If the current generation is committed, replies with the
+    /// committed entry so that the sender can join. If the message is a heartbeat, records its sender in
+    /// `olderLeader`.
     private mutating func tellGeneration(to sender: Sender, after message: Message<Document>) {
         if isGenerationCommitted, let entry = hard.committed, durable.term == hard.term {
             let offer = Message.offer(term: hard.term, entry, committed: entry.version)
@@ -77,8 +91,9 @@ extension Raft {
         olderLeader = heard
     }
 
-    /// Who leads the generation that this member left, when it left it in vain: nobody voted in the new one,
-    /// and a majority of the old one lives.
+    /// The leader of the generation that this member left, if leaving turned out to be unnecessary, and
+    /// otherwise nil. Leaving was unnecessary if this member knows of no vote in the new generation, and the
+    /// old leader's continued heartbeats show that it still has a majority.
     public var leaderLeftInVain: MemberID? {
         guard !isGenerationCommitted, hard.term == generation.firstTerm, let olderLeader,
             now - olderLeader.last < timings.promise,
@@ -100,7 +115,8 @@ extension Message {
         }
     }
 
-    /// The entry that it brings, and what its sender knows to be committed.
+    /// The entry that this message carries, and the version that its sender knows to be committed. It is nil
+    /// if the message is neither an offer nor an append with an entry.
     var register: (entry: Entry<Document>, committed: Version)? {
         switch self {
         case .append(let append): append.entry.map { ($0, append.committed) }

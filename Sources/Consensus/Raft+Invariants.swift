@@ -1,4 +1,5 @@
-/// What may never go back; compared after each step.
+/// The Raft values that must never decrease. `checkInvariants` compares them after each step with their
+/// values after the previous step.
 struct Floor: Hashable, Sendable {
     var term: Term
     var accepted: Version

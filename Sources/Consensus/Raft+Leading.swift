@@ -1,4 +1,9 @@
-// A leader's rounds, lease and commits (protocol: Leases; The register).
+// This file implements the Raft leader: it sends appends, extends its lease and commits entries (protocol:
+// Leases; The register).
+//
+// A *round* is one broadcast of appends. A member that answers a round *promises* not to help elect another
+// leader for at least the round's lease duration. The *register* holds a member's accepted and committed
+// versions of the replicated document.
 
 extension Raft {
     mutating func becomeLeader() {
@@ -6,18 +11,21 @@ extension Raft {
         resumeFrom = nil
         role = .leader(Leader(judgedFrom: now, nextRound: now))
         effects.append(.becameLeader(hard.term))
-        // Only entries of the own term are ever counted, so what was accepted before is proposed anew.
+        // A leader commits only entries of its own term, because an older entry can still be overruled even
+        // if a majority has stored it. So the new leader proposes its accepted document again in the new
+        // term.
         put(accepted.document)
     }
 
-    /// Makes `document` the newest entry, and tells everyone.
+    /// Accepts `document` as a new entry of the current term, and sends the entry to all other members.
     private mutating func put(_ document: Document) {
         let version = Version(term: hard.term, index: register.accepted.index + 1)
         withdrawAnnouncement()
         changeHard { $0.accepted = Entry(version: version, document: document) }
         guard case .leader(var leader) = role else { return }
         leader.peers = others.map { member in
-            // Another incarnation under the same name has stored and promised nothing yet.
+            // If a member has a new instance (a new state directory), its record starts empty, because the
+            // new instance has stored and promised nothing yet.
             let instance = register.instance(of: member)
             return leader.peers.first { $0.member == member && $0.instance == instance }
                 ?? Peer(member: member, instance: instance)
@@ -26,8 +34,9 @@ extension Raft {
         startRound()
     }
 
-    /// The lease that a leader acts on: while it changes, the shorter one (protocol: Leases, "Changing the
-    /// lease").
+    /// The lease duration that the leader uses, or nil if this member is not the leader. While the duration
+    /// is being changed, the leader uses the shorter of the old and new values (protocol: Leases, "Changing
+    /// the lease").
     var actingLease: Duration? {
         guard let leader = leaderState, var lease = register.lease else { return nil }
         if let committed = register.committedLease { lease = min(lease, committed) }
@@ -35,13 +44,17 @@ extension Raft {
         return lease
     }
 
-    /// - Parameter isHeartbeat: there is no news in it. Who has no vote, maybe far away, is left out of most.
+    /// Sends a new round of appends to the other members, and renews the leader's own promise.
+    ///
+    /// - Parameter isHeartbeat: Whether the round is only a periodic heartbeat, with no new entry or commit.
+    ///   Most such rounds skip the up-to-date members that have no vote, which may be far away.
     mutating func startRound(isHeartbeat: Bool = false) {
         guard case .leader(var leader) = role else { return }
         let round = Round(
             sequence: leader.newestSequence + 1, sentAt: now, lease: timings.lease)
         leader.remember(round)
-        // Until a longer lease is there, by the shorter one.
+        // After the lease duration was increased, keep the faster heartbeat of the shorter lease until a
+        // majority has acknowledged the longer one.
         leader.nextRound = now + min(timings.heartbeat, heldTimings.heartbeat)
         lastHeard = now
         givePromise(to: identity, lease: round.lease)
@@ -67,7 +80,9 @@ extension Raft {
         guard case .leader(var leader) = role, answer.term == hard.term, isOnRecord(sender),
             let place = leader.place(of: sender.member), answer.sequence >= leader.peers[place].answered
         else { return }
-        // Within a round later answers only add; a newer round may take back what a restored disk lost.
+        // Within one round, the stored version can only grow, so the highest answer counts. An answer to a
+        // newer round may lower the version, because the member's disk may have been restored to an older
+        // state.
         let isNewRound = answer.sequence > leader.peers[place].answered
         leader.peers[place].answered = answer.sequence
         leader.peers[place].stored =
@@ -85,7 +100,9 @@ extension Raft {
         commitWhatMajorityHolds()
     }
 
-    /// The lease runs from the *sending* of the newest round that a majority promised on; it never shrinks.
+    /// Extends the lease as far as the promises of a majority allow. The lease is measured from the time at
+    /// which the newest round that a majority acknowledged was *sent*, so that it expires before those
+    /// promises do. The end of the lease never moves back.
     mutating func extendLease() {
         guard case .leader(var leader) = role, let voters = register.voters else { return }
         func promised(_ member: MemberID) -> Round? {
@@ -104,7 +121,8 @@ extension Raft {
         effects.append(.leaseExtended(sentAt: sentAt))
     }
 
-    /// Commits the newest entry once a majority has it on disk, this member's own disk included.
+    /// Commits the newest entry once a majority of the voters has it on disk. The leader's own copy also
+    /// counts only when it is on disk.
     mutating func commitWhatMajorityHolds() {
         guard let leader = leaderState, let voters = register.voters,
             register.accepted > register.committed, register.accepted.term == hard.term
@@ -116,7 +134,8 @@ extension Raft {
         guard voters.isMajority(holds) else { return }
         learnCommit(register.accepted)
         startRound()
-        // Removed from the cluster by its own hand: the others learn of the commit from the round just sent.
+        // A leader that has committed its own removal from the cluster steps down. The other members learn of
+        // the commit from the round that was just sent.
         if register.instance(of: identity.member) == nil { stepDown(.notAVoter) }
     }
 
@@ -132,7 +151,9 @@ extension Raft {
         min(leader.nextRound, quorumDeadline(leader), leader.announcement?.proposeAt ?? .never)
     }
 
-    /// A leader that no majority answered for one lease stops: others cannot elect while it is heard.
+    /// Returns the time at which the leader steps down unless a majority answers, which is one lease after
+    /// the last acknowledged round. A leader that can send but not receive would otherwise block elections,
+    /// because members that hear a leader elect no other.
     private func quorumDeadline(_ leader: Leader) -> Instant {
         max(leader.leaseSentAt ?? leader.judgedFrom, leader.judgedFrom) + timings.lease
     }
@@ -141,8 +162,11 @@ extension Raft {
         if isLeader { leaveOffice(hard.term, reason) }
     }
 
-    /// What a former leader does next: one that lost its majority may soon have it back, since the promises
-    /// of the others do not bind against it; any other lets the rest go first.
+    /// Turns the leader into a follower, and schedules its next campaign.
+    ///
+    /// A leader that lost its majority campaigns again soon, because the promises that the other members gave
+    /// to it do not stop them from re-electing it. After any other reason, it waits so that the other members
+    /// can campaign first.
     mutating func leaveOffice(_ term: Term, _ reason: StepDownReason) {
         withdrawAnnouncement()
         role = .follower(Follower(campaignFrom: now))
@@ -158,29 +182,31 @@ extension Raft {
 }
 
 extension Raft {
-    /// The newest round of this leader; nil when it does not lead.
+    /// The sequence number of the last round that this leader sent, or nil if this member is not the leader.
     public var newestRound: UInt64? { leaderState?.newestSequence }
 
-    /// Whether `member` has heard this leader's `round`, or a later one.
+    /// Whether `member` has answered this leader's round with the sequence number `round`, or a later round.
     public func hasHeard(_ member: MemberID, _ round: UInt64) -> Bool {
         guard let leader = leaderState, let place = leader.place(of: member) else { return false }
         return leader.peers[place].answered >= round
     }
 
-    /// When the newest round was sent that `member` promised on; nil when none is known, or who asks does not
-    /// lead.
+    /// Returns the time at which this leader sent the newest round that `member` answered with a promise.
+    /// Returns nil if there is no such round, or if this member is not the leader.
     public func promised(by member: MemberID) -> Instant? {
         leaderState.flatMap { leader in
             leader.place(of: member).flatMap { leader.peers[$0].promised?.sentAt }
         }
     }
 
-    /// How long the way to `member` and back takes, its disk included; nil when who asks does not lead.
+    /// Returns the round-trip time to `member`, which can include a wait for that member's disk. Returns nil
+    /// if no time has been measured, or if this member is not the leader.
     public func roundTrip(to member: MemberID) -> Duration? {
         leaderState.flatMap { leader in leader.place(of: member).flatMap { leader.peers[$0].roundTrip } }
     }
 
-    /// Whether `member`, who may be this leader itself, is known to have its newest entry on disk.
+    /// Whether `member` is known to have the leader's newest entry on disk. `member` may be the leader
+    /// itself.
     public func holdsNewest(_ member: MemberID) -> Bool {
         guard let leader = leaderState else { return false }
         if member == identity.member { return durable.accepted == register.accepted }
@@ -188,13 +214,14 @@ extension Raft {
     }
 }
 
-/// Why a proposal is not taken (protocol: The register; Voter changes).
+/// The reason why a member refuses to propose a new document (protocol: The register; Voter changes).
 public enum ProposalRefusal: String, Hashable, Sendable {
     case notLeader, noOwnCommit, inFlight, illegalVoterStep
 }
 
 extension Raft {
-    /// Why `.propose(document)` would be ignored now; nil when it would be taken.
+    /// Returns the reason why `.propose(document)` would be ignored now, or nil if the proposal would be
+    /// accepted.
     public func refusal(to document: Document) -> ProposalRefusal? {
         guard isLeader, let voters = register.voters else { return .notLeader }
         guard hasOwnCommit else { return .noOwnCommit }

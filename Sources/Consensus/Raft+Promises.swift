@@ -1,11 +1,18 @@
-// Promises (protocol: Promises): whom this member may help to lead, and when.
+// This file decides which candidates this member may support, and when (protocol: Promises).
+//
+// A *promise* is a member's commitment to a leader not to help elect another leader before a given time.
+// Promises are stored in tmpfs, so a reboot loses them. A rebooted member therefore does not vote until any
+// lost promise must have expired. That delay is called the *boot wait*.
 
 extension Raft {
-    /// Sets the waits of a fresh start (protocol: Promises, "After a start").
+    /// Sets the boot wait and the time of the first campaign when the agent starts (protocol: Promises,
+    /// "After a start").
     mutating func startWaits(remembersBoot: Bool) {
         if let promise, promise.term > hard.term {
-            // The term was raised in tmpfs only; no vote in it can have left, as votes wait for the disk.
-            // That of another generation is not taken without its register; the word itself stands.
+            // The promise's term reached tmpfs but not the disk. This member cannot have sent a vote in that
+            // term, because votes wait for the disk, so it can adopt the term. However, a term of another
+            // generation (see `Generation`) may be adopted only together with a document of that generation.
+            // In that case the promise stays in force under the term on disk.
             if Generation(of: promise.term) == generation {
                 adopt(promise.term)
             } else {
@@ -18,7 +25,8 @@ extension Raft {
         restartElectionClock()
     }
 
-    /// The others finish their own roll calls meanwhile.
+    /// Ends the boot wait early, after a roll call of the other members has proved that no lease is held. The
+    /// first campaign is delayed briefly, so that the other members can finish their own roll calls.
     mutating func endBootWait() {
         guard isBootWaiting, promise == nil, !decidesForOthersAlone else { return }
         bootWaitEnd = now
@@ -27,8 +35,9 @@ extension Raft {
 
     /// Whether an earlier run of this agent may have given a promise that is now forgotten.
     ///
-    /// A promise is given to a leader, whose term is on disk before the answer: no term, no promise. And who
-    /// is alone in both slots, and primary, has promised nobody but itself.
+    /// A member writes the leader's term to disk before it answers with a promise, so a member whose term is
+    /// 0 has promised nothing. A member that is the primary, and the only voter in both the accepted and the
+    /// committed document, has given promises only to itself.
     private var mayHavePromised: Bool {
         guard hard.term > 0 else { return false }
         guard let accepted = hard.accepted?.document, let committed = hard.committed?.document else {
@@ -41,16 +50,19 @@ extension Raft {
         return !wasAlone
     }
 
-    /// The only voter, with other members on record: it needs nobody's vote, so nobody could tell it that the
-    /// state it started with is an old one. It waits, and lets itself be heard meanwhile.
+    /// Whether this member is the only voter in a cluster that has other members. It needs no other member's
+    /// vote, so an election would not reveal that it started from an outdated state, such as a restored
+    /// snapshot. It therefore waits after each start, and meanwhile sends its document to the other members
+    /// so that they can object.
     var decidesForOthersAlone: Bool { isSoleVoter && !others.isEmpty }
 
-    /// Lets the time before the own first campaign run from now, as after a start.
+    /// Schedules this member's first campaign, measured from now, as if the agent had just started.
     mutating func restartElectionClock() {
         if isSoleVoter || mayStartAtOnce {
             campaign(notBefore: now, spreadOver: isSoleVoter ? .zero : timings.electionSpread)
         } else if let promise, isOwn(promise) {
-            // The others' promises do not bind against the leader they were given to.
+            // This member was the last leader. The promises that the other members gave to it do not stop
+            // them from re-electing it, so it need not wait.
             campaign(notBefore: now, spreadOver: timings.rankStep)
         } else if let promise {
             campaign(notBefore: max(now, promise.until), spreadOver: timings.rankStep)
@@ -59,7 +71,8 @@ extension Raft {
         }
     }
 
-    /// A cluster whose first document was just installed had no leader yet, so there is none to wait for.
+    /// Whether the cluster's first document has just been installed. The cluster has then never had a leader,
+    /// so there is no lease to wait for.
     private var mayStartAtOnce: Bool {
         hard.term == 0 && register.lease != nil && register.accepted.term == 0
     }
@@ -68,12 +81,14 @@ extension Raft {
         promise.leader == identity.member && promise.instance == identity.instance
     }
 
-    /// How long a promise given now lasts: as long as the longest lease that anyone may count it for.
+    /// Returns the time at which a promise given now expires. The promise outlasts the longest lease that a
+    /// leader could base on it: `lease`, or the lease of the accepted or the committed document.
     func promiseEnd(for lease: Duration) -> Instant {
         now + Timings.promise(of: max(lease, register.longestLease))
     }
 
-    /// Gives `leader` of the current term this member's word, and orders it stored before what follows.
+    /// Gives a promise to `leader` for the current term. Emits the effect that stores the promise, which must
+    /// precede any message that depends on the promise.
     mutating func givePromise(to leader: Sender, lease: Duration) {
         var given = Promise(
             leader: leader.member, instance: leader.instance, term: hard.term, until: promiseEnd(for: lease))
@@ -84,10 +99,12 @@ extension Raft {
         effects.append(.storePromise(given))
     }
 
-    /// Until when the own word forbids to help `candidate` to lead; nil when it does not.
+    /// Returns the time until which this member's promise forbids it to support `candidate`, or nil if the
+    /// member is free to do so.
     ///
-    /// A promise binds against everybody but the very incarnation it was given to (which must ask for a later
-    /// term: it may have released the promised one), and no longer than until its term was released.
+    /// A promise does not block the member and instance that received it, provided that this candidate asks
+    /// for a later term, because it may have released (given up) the promised term. A promise also stops
+    /// blocking any candidate once its term is known to be released.
     func promiseEnd(against candidate: Sender, asking term: Term, released: Term) -> Instant? {
         guard let promise, promise.until > now else { return nil }
         let isItsOwn = promise.leader == candidate.member && promise.instance == candidate.instance

@@ -1,7 +1,10 @@
-// The register's two slots and how they travel without a leader (protocol: The register).
+// This file updates the *register*, which holds a member's accepted and committed versions of the replicated
+// document. It also implements *offers*, the messages by which members exchange their newest entries while
+// there is no leader (protocol: The register).
 
 extension Raft {
-    /// Raises the own term to one that was heard of; whatever role this member had is over.
+    /// Adopts `term` if it is higher than this member's current term. The member then becomes a follower,
+    /// whatever its role was.
     mutating func adoptIfHigher(_ term: Term) {
         if term > hard.term { adopt(term) }
     }
@@ -24,16 +27,19 @@ extension Raft {
         }
     }
 
-    /// Accepts an entry newer than the own one, from whomever it comes; false when it is not newer.
+    /// Accepts `entry` from any member, provided that the entry is newer than this member's accepted entry
+    /// and does not belong to a future term. Returns whether the entry was accepted.
     ///
-    /// Safe like a late append: nothing counts as stored that is not acknowledged to the leader of its term.
+    /// This is as safe as receiving a delayed append, because an entry counts toward a commit only when it is
+    /// acknowledged to the leader of the entry's term.
     mutating func takeEntry(_ entry: Entry<Document>) -> Bool {
         guard entry.version > register.accepted, entry.version.term <= hard.term else { return false }
         changeHard { $0.accepted = entry }
         return true
     }
 
-    /// Learns that `version` is committed; acts on it if that is the entry at hand.
+    /// Handles the news that `version` is committed. If it is the version of this member's accepted entry,
+    /// marks that entry as committed and reports it to the caller.
     mutating func learnCommit(_ version: Version) {
         guard version == register.accepted, version > register.committed, let accepted = hard.accepted
         else { return }
@@ -52,7 +58,8 @@ extension Raft {
         restartElectionClock()
     }
 
-    /// When to offer the register next; nil with nobody to offer it to.
+    /// The time at which this member next offers its accepted entry to the other members. It is nil if the
+    /// register is empty or there are no other members.
     var offerAt: Instant? {
         guard register.lease != nil, !others.isEmpty else { return nil }
         let first = isBootWaiting && decidesForOthersAlone ? lastHeard : lastHeard + timings.promise
@@ -63,7 +70,8 @@ extension Raft {
     mutating func fireOffer() {
         guard let offerAt, offerAt <= now, let accepted = hard.accepted else { return }
         lastOffer = now
-        // Nothing speaks for a term that is not on disk; the next beat offers again.
+        // A member must not send a message in a term that is not on its disk yet. The offer is retried after
+        // one heartbeat interval.
         guard durable.term == hard.term else { return }
         offerRound += 1
         for member in offerRecipients(accepted.document.voters) {
@@ -72,12 +80,16 @@ extension Raft {
         }
     }
 
-    /// With more other members than this, offers of all to all would keep the voters from their election.
+    /// The largest number of other members for which every member sends offers to every other. In a larger
+    /// cluster, that many messages would delay the voters' election.
     static var fewMembers: Int { 8 }
-    /// In a large cluster a member gets every third offer: still three within a lease.
+    /// In a large cluster, a member receives only one out of this many offers, which is still three offers
+    /// per lease.
     private static var offerTurns: Int { 3 }
 
-    /// In a large cluster the voters are left to themselves for one more promise, which most elections take.
+    /// Returns the members that receive the current offer. In a small cluster these are all other members. In
+    /// a large cluster, only the voters exchange offers at first. Offers from or to non-voters start one
+    /// `timings.promise` later, by which time most elections have finished.
     private func offerRecipients(_ voters: Voters) -> [MemberID] {
         if others.count <= Self.fewMembers || isBootWaiting && decidesForOthersAlone { return others }
         let (isVoter, isLate) = (voters.contains(identity.member), now - lastHeard >= timings.promise * 2)
@@ -88,7 +100,7 @@ extension Raft {
 
     mutating func receivedOffer(_ term: Term, _ entry: Entry<Document>, committed: Version) {
         adoptIfHigher(term)
-        if case .candidate = role { return }  // its voters must not change while it counts
+        if case .candidate = role { return }  // A candidate's voters must not change during the count.
         _ = takeEntry(entry)
         learnCommit(committed)
     }

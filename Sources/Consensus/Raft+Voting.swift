@@ -1,7 +1,8 @@
-// The voter's side of an election (protocol: Election).
+// This file implements the voter's side of a Raft election (protocol: Election).
 
 extension Raft {
-    /// "Would you?": answered by the same rules as a vote, but nothing changes.
+    /// Answers whether this member would vote for `candidate`. It applies the same checks as for a real vote,
+    /// but changes neither its term nor its recorded vote.
     mutating func answerPreVote(_ request: VoteRequest, from candidate: Sender) {
         let refusal = refusal(of: request, from: candidate, isPreVote: true)
         answer(request, refusal, isPreVote: true, to: candidate.member)
@@ -13,7 +14,8 @@ extension Raft {
         if refusal == nil {
             let vote = CastVote(candidate: candidate.member, nonce: candidate.nonce)
             if hard.votedFor != vote { changeHard { $0.votedFor = vote } }
-            // Whoever just voted gives the candidate the time of a whole attempt.
+            // After voting, this member postpones its own campaign, so that the candidate has time for a full
+            // election attempt.
             campaign(notBefore: now + attemptTime, spreadOver: timings.electionSpread)
         }
         answer(request, refusal, isPreVote: false, to: candidate.member)
@@ -29,7 +31,7 @@ extension Raft {
         sendOnceDurable(.voteAnswer(answer), to: candidate)
     }
 
-    /// Why `candidate` gets no vote, or nil when it gets one.
+    /// Returns the reason why this member refuses to vote for `candidate`, or nil if it grants the vote.
     func refusal(of request: VoteRequest, from candidate: Sender, isPreVote: Bool) -> VoteRefusal? {
         if !isVoter(candidate) { return .notAVoter }
         if let refusal = refusalByTerm(request, candidate, isPreVote: isPreVote) { return refusal }
@@ -42,7 +44,9 @@ extension Raft {
         if promiseEnd(against: candidate, asking: request.term, released: request.releasedTerm) != nil {
             return .promised
         }
-        // What this member never had on disk, it never acknowledged; only that may be part of a commit.
+        // Refusing a candidate with an older entry ensures that the next leader has every committed entry.
+        // Comparing with the entry on disk is enough: this member acknowledges only entries that are on its
+        // disk, so no other entry of this member can have counted toward a commit.
         if request.accepted < durable.accepted { return .olderRegister }
         return nil
     }

@@ -1,54 +1,72 @@
-/// Leader election with leases and a replicated register, as a value (protocol: Election).
+/// One member's state machine for Raft leader election with leases (protocol: Election). It does no I/O:
+/// `step` takes an event and returns the effects that the caller must perform.
 ///
-/// The caller's duties: feed every event in the order in which it happened with a clock that never goes back;
-/// carry out the effects in their order; never send a `.sendWhenDurable` before the newest `.persist` before
-/// it is on disk; make a promise visible in tmpfs before anything that follows it in the list is sent.
+/// Instead of a log, the members replicate a *register*, which holds two versions of one shared document: the
+/// newest accepted version and the newest committed version. The leader sends heartbeats in numbered
+/// *rounds*. A member that answers a round gives a *promise* not to help elect another leader for a while,
+/// and the promises of a majority give the leader its *lease*. The *guard* is the separate process that stops
+/// the local primary when the lease expires; it is *armed* while it lets Postgres run as the primary.
+///
+/// Safety depends on the caller doing all of the following:
+/// - Pass in the events in the order in which they happened, with a clock that never goes back.
+/// - Perform the effects in the order in which they are returned.
+/// - Send a `.sendWhenDurable` message only when the last `.persist` that precedes it is on disk.
+/// - Store a promise in tmpfs before sending any message that follows it in the list of effects.
 public struct Raft<Document: RegisterDocument>: Sendable {
+    /// An input to `step`: a message, a completed disk write, a timer or a request from the agent.
     public enum Event: Sendable {
         case tick
         case received(Message<Document>, from: Sender)
-        /// Everything up to this token is on disk.
+        /// The write with this token, and every earlier write, is on disk.
         case persisted(PersistToken)
         case guardChanged(GuardStanding)
         case fitnessChanged(Fitness)
-        /// Lead as soon as the rules let us: an agent that found its guard armed for its own epoch (resume).
-        /// Forgotten when a leader is heard or the guard turns out to be disarmed.
+        /// Asks this member to campaign as soon as the protocol allows. A restarted agent sends this event
+        /// when it finds its guard still armed, which means that its primary is still running. The request is
+        /// dropped when this member hears a leader or learns that the guard is disarmed.
         case resume
-        /// Begin no election before then, unless the term is released.
+        /// Asks this member not to start an election before `until`. It may start one earlier if the leader
+        /// releases (gives up) the current term.
         case standBack(until: Instant)
-        /// The caller has proved that no lease rests on a promise that this member forgot (protocol: Roll
-        /// call). Ends the boot wait, except that of a sole voter.
+        /// The caller has proved that no lease depends on a promise that this member forgot in a reboot
+        /// (protocol: Roll call). This event ends the boot wait (see `isBootWaiting`), unless this member is
+        /// the only voter.
         case noLeaseIsHeld
-        /// As leader: replace the register's document. Ignored when there is an `objection(to:)` it.
+        /// Asks the leader to replace the register's document. The event is ignored if `refusal(to:)` returns
+        /// a reason for this document.
         case propose(Document)
-        /// As leader: start a round at once instead of at the next heartbeat; what rides along has changed.
+        /// Asks the leader to send a round at once instead of at the next heartbeat, because the information
+        /// that the agent attaches to heartbeats has changed.
         case beat
-        /// As leader, fenced and with no armed guard: give the term back and ask `target` to campaign.
-        /// Ignored unless the guard is known to be disarmed.
+        /// Asks the leader to give up its term and to tell the given member, if any, to campaign. The
+        /// leader's Postgres must already be unable to accept writes. The event is ignored unless the guard
+        /// is known to be disarmed, because the other members may elect a new leader at once.
         case release(to: MemberID?)
-        /// As leader: stop leading without releasing (the lease runs out by itself).
+        /// Asks the leader to stop leading without releasing its term. The other members then have to wait
+        /// until its lease has expired.
         case stepDown
-        /// The first document of a cluster, agreed on by all of its founders (protocol: Bootstrap).
-        /// Ignored when the register holds anything.
+        /// Stores the first document of a new cluster, on which all founding members have agreed (protocol:
+        /// Bootstrap). The event is ignored unless the register is empty.
         case install(Entry<Document>)
-        /// The majority is gone for good: go on with the voters of this document (protocol: A new
-        /// generation). Ignored unless `isForsaken`.
+        /// Continues with the voters of this document, because the majority of the old voters is permanently
+        /// lost (protocol: A new generation). The event is ignored unless `isForsaken` is true.
         case force(Document)
     }
 
+    /// An output of `step`: an action that the caller must perform, or a change that it must know about.
     public enum Effect: Hashable, Sendable {
-        /// Write `hard` durably; answer with `.persisted(token)`.
+        /// The caller must write `hard` to disk, and then pass in `.persisted` with this token.
         case persist(PersistToken)
-        /// Write to tmpfs now, before the effects that follow.
+        /// The caller must write the promise to tmpfs before it performs any later effect.
         case storePromise(Promise)
         case send(Message<Document>, to: MemberID)
-        /// Send only once everything persisted so far is on disk.
+        /// The caller must send the message only when all earlier `.persist` writes are on disk.
         case sendWhenDurable(Message<Document>, to: MemberID)
         case becameLeader(Term)
         case steppedDown(Term, StepDownReason)
-        /// A newer committed entry; act on it.
+        /// A newer entry has been committed, so the caller may act on its document.
         case committed(Entry<Document>)
-        /// A majority acknowledged a round that was sent at this instant: the lease runs from there, to
+        /// A majority has acknowledged a round that was sent at `sentAt`. The lease runs from that time until
         /// `leaseEnd`.
         case leaseExtended(sentAt: Instant)
     }
@@ -57,55 +75,68 @@ public struct Raft<Document: RegisterDocument>: Sendable {
         case higherTerm, lostMajority, released, asked, notAVoter
     }
 
-    /// Counts the writes of `hard`; a receipt for one covers all before it.
+    /// The sequence number of a write of `hard`. Confirming one write also confirms all earlier writes.
     public typealias PersistToken = UInt64
 
-    /// Who this member is, with the nonce of this start.
+    /// This member's name and instance, and the nonce that identifies the current run of its agent.
     public let identity: Sender
-    /// What must survive a crash, as the rules have it now; `durable` says how much of it is on disk.
+    /// The current value of the state that must survive a crash. Its latest changes may not be on disk yet;
+    /// `durable` says which are.
     public internal(set) var hard: HardState<Document>
     public internal(set) var role: Role { didSet { noteRole() } }
-    /// Stored, like `leader`: asked dozens of times for each change of the role.
+    /// Whether this member is the Raft leader. Like `leader`, the value is stored instead of computed from
+    /// `role`, because it is read dozens of times for each change of the role.
     public private(set) var isLeader = false
-    /// The leader of the current term, when it is known.
+    /// The leader of the current term, or nil if this member knows of none.
     public private(set) var leader: MemberID?
+    /// The last promise that this member gave, which may have expired. It is nil if the member remembers
+    /// none.
     public internal(set) var promise: Promise?
-    /// The highest term whose leader is known to have released it (protocol: Release).
+    /// The highest term that its leader is known to have released, that is, given up for good (protocol:
+    /// Release).
     public internal(set) var releasedTerm: Term = 0
-    /// When a leader was last heard (or this member last led); the start of the agent at first.
+    /// The last time at which this member heard a leader or was the leader itself. The initial value is the
+    /// time at which the agent started.
     public internal(set) var lastHeard: Instant
-    /// Derived from the lease of the accepted document; on a leader from the lease that it acts on.
+    /// The protocol's timeouts. They derive from the lease duration in the accepted document or, on a leader,
+    /// from `actingLease`.
     public internal(set) var timings: Timings
 
     var writes = WriteQueue()
     var standing = GuardStanding.unknown
     var fitness = Fitness.unfit
-    /// When to campaign for the armed guard next; set from `.resume` until a leader is heard, this member
-    /// leads, or the guard is no longer armed.
+    /// The earliest time of the next campaign that `.resume` asked for. It is nil before that event, and
+    /// again once this member hears a leader, becomes the leader, or learns that its guard is disarmed.
     var resumeFrom: Instant?
     var bootWaitEnd: Instant
     var lastOffer: Instant?
     var offerRound = 0
     var olderLeader: OlderLeader?
-    /// What the steps need of `hard`'s two slots.
+    /// A summary of the accepted and committed entries in `hard`, which saves each step from copying
+    /// documents.
     var register = RegisterView()
-    /// Everyone else who receives the register, sorted.
+    /// All other members that receive the register, sorted by name.
     var others: [MemberID] = []
-    /// As leader: the document of `Leader.announcement`.
+    /// On a leader, the document with a shorter lease that waits to be proposed (see `Leader.announcement`).
+    /// It is nil if no such document is waiting.
     var announced: Document?
     var random: SeededRandom
-    /// The instant of the newest step.
+    /// The time that was passed to the most recent call of `step`.
     var now: Instant
-    /// What this step has ordered so far; empty between steps.
+    /// The effects that the current step has produced so far. The array is empty between steps.
     var effects: [Effect] = []
     private let heartbeat: Duration?
     var floor: Floor
 
-    /// `hard` as read from disk, `rememberedPromise` as read from tmpfs of this same boot.
+    /// Creates a follower from the state that an earlier run of the agent left behind.
     ///
-    /// `sameBoot` is true only when tmpfs proves that this member's agent ran in this boot and every promise
-    /// of that time is in `rememberedPromise`. The seed must differ between members, or they collide for
-    /// ever.
+    /// - `hard` is the state that was read from disk.
+    /// - `rememberedPromise` is the promise that was read from tmpfs. It must date from the machine's current
+    ///   boot.
+    /// - `sameBoot` may be true only if tmpfs proves that this member's agent has already run since the boot,
+    ///   and `rememberedPromise` covers every promise that it gave in that time.
+    /// - `seed` must differ between members. Otherwise they would draw the same random delays, and their
+    ///   campaigns would collide forever.
     public init(
         identity: Sender, hard: HardState<Document>, rememberedPromise: Promise?, sameBoot: Bool,
         heartbeat: Duration?, seed: UInt64, now: Instant
@@ -128,10 +159,11 @@ public struct Raft<Document: RegisterDocument>: Sendable {
         startWaits(remembersBoot: sameBoot || rememberedPromise != nil)
     }
 
-    /// Stands in for the document's lease while there is no document; nothing is decided by it.
+    /// A placeholder for the lease duration while the register is empty. No decision depends on its value.
     private static var leaseBeforeDocument: Duration { .seconds(5) }
 
-    /// Takes one event; the caller carries the effects out in their order. The clock must not go back.
+    /// Handles one event, and returns the effects that the caller must perform in order. `now` must not be
+    /// earlier than in the previous call.
     public mutating func step(_ event: Event, at now: Instant) -> [Effect] {
         invariant(now >= self.now, "the monotonic clock went back from \(self.now) to \(now)")
         self.now = now
@@ -175,7 +207,8 @@ public struct Raft<Document: RegisterDocument>: Sendable {
         }
     }
 
-    /// When to step next if no event comes before. Never in the past after a step.
+    /// The time at which the caller must call `step` again if no other event arrives first. Right after a
+    /// step, this time is never in the past.
     public var nextWake: Instant {
         switch role {
         case .follower: min(campaignAt ?? .never, offerAt ?? .never)
@@ -185,28 +218,31 @@ public struct Raft<Document: RegisterDocument>: Sendable {
         }
     }
 
-    /// Draws from the slots what every step asks for.
+    /// Recomputes `register`, `others` and `timings` from the accepted and committed entries in `hard`.
     mutating func viewRegister() {
         register = RegisterView(hard)
         others = register.seats.map(\.member).filter { $0 != identity.member }
         refreshTimings()
     }
 
-    /// The timings follow the lease in force; called after each change of register, role or announcement.
+    /// Recomputes `timings` from the lease duration that is in force. It is called after each change of the
+    /// register, the role or the leader's announcement of a shorter lease.
     mutating func refreshTimings() {
         guard let lease = actingLease ?? register.lease else { return }
         if timings.lease != lease { timings = Timings(lease: lease, heartbeat: heartbeat).bearable() }
     }
 }
 
-// MARK: what others may ask
+// MARK: State that callers may query
 
 extension Raft {
     @inlinable public var term: Term { hard.term }
-    /// Started without the promises of its former life, or where nobody asks for its voice: until they are
-    /// surely over, and the others had time to object, neither votes nor campaigns.
+    /// Whether this member is in its *boot wait*, during which it neither votes nor starts an ordinary
+    /// campaign. A member waits after a start that may have lost its promises, until those promises have
+    /// surely expired. The only voter of a cluster with other members waits too, so that they have time to
+    /// report that its state is outdated.
     public var isBootWaiting: Bool { bootWaitEnd > now }
-    /// What of `hard` is known to be on disk.
+    /// The part of `hard` that is known to be on disk.
     public var durable: DurableMark { writes.known }
     private mutating func noteRole() {
         switch role {
@@ -216,19 +252,25 @@ extension Raft {
         }
     }
 
-    /// Whether this leader committed an entry of its own term: only then its register is surely the newest.
+    /// Whether this member is the leader and has committed an entry of its own term. Only then is its
+    /// register certain to be the newest.
     public var hasOwnCommit: Bool { isLeader && register.committed.term == hard.term }
-    /// Whether a proposal would be taken: leader, with a commit of its own term, nothing in flight.
+    /// Whether this member can propose a document: it is the leader, it has committed an entry of its own
+    /// term, and no earlier proposal is waiting for its commit.
     public var canPropose: Bool { hasOwnCommit && register.accepted == register.committed }
-    /// A shorter lease is acted on, and will be proposed once no longer one binds anybody.
+    /// Whether the leader already uses a shorter lease that it has not proposed yet. It proposes the shorter
+    /// lease once all promises for the longer one have expired.
     public var isLeaseAnnounced: Bool { announced != nil }
-    /// When the newest round that a majority acknowledged was sent.
+    /// The time at which the leader sent the newest round that a majority has acknowledged. It is nil if
+    /// there is no such round, or if this member is not the leader.
     public var leaseSentAt: Instant? { leaderState?.leaseSentAt }
-    /// When the lease ends: reckoned with the lease that the acknowledged rounds carried, which while the
-    /// lease changes is not that of the document. The guard's deadline derives from this.
+    /// The time at which the leader's lease expires, or nil if this member has no lease. The guard's deadline
+    /// derives from this time. It is computed from the lease duration that the acknowledged rounds carried,
+    /// which can differ from the document's while the duration is being changed.
     public var leaseEnd: Instant? { leaderState?.leaseEnd }
-    /// What the margins before `leaseEnd` are reckoned by: when the lease was made longer a moment ago, still
-    /// the shorter one, which is all that there is of it.
+    /// The timings from which the safety margins before `leaseEnd` are computed. Just after the lease
+    /// duration was increased, the leader still holds only a lease of the old length, so these timings derive
+    /// from that shorter lease. Otherwise they equal `timings`.
     public var heldTimings: Timings {
         guard let end = leaseEnd, let sentAt = leaseSentAt, end - sentAt < timings.lease else {
             return timings
@@ -240,16 +282,16 @@ extension Raft {
         if case .leader(let leader) = role { leader } else { nil }
     }
 
-    /// Whether `sender` is the very incarnation that the accepted document lists.
+    /// Whether the accepted document lists `sender` with the same instance (the ID of its state directory).
     func isOnRecord(_ sender: Sender) -> Bool {
         register.instance(of: sender.member) == sender.instance
     }
 
-    /// Whether `sender` has a vote by the accepted document.
+    /// Whether the accepted document lists `sender` as a voter, and with the same instance.
     func isVoter(_ sender: Sender) -> Bool {
         register.voters?.contains(sender.member) == true && isOnRecord(sender)
     }
 
-    /// Whether this member alone is the whole electorate.
+    /// Whether this member is the only voter.
     var isSoleVoter: Bool { register.voters?.all == [identity.member] }
 }

@@ -1,4 +1,5 @@
-/// SplitMix64: the only randomness of the deciding code, seeded from outside.
+/// A SplitMix64 pseudorandom number generator. It is the only source of randomness in the code that makes the
+/// agent's decisions, and the caller supplies its seed.
 ///
 /// Source: Steele, Lea, Flood, "Fast splittable pseudorandom number generators" (2014).
 public struct SeededRandom: RandomNumberGenerator, Hashable, Sendable {
@@ -14,7 +15,7 @@ public struct SeededRandom: RandomNumberGenerator, Hashable, Sendable {
         return mixed ^ (mixed >> 31)
     }
 
-    /// A duration drawn evenly from zero up to and including `limit`.
+    /// Returns a uniformly distributed random duration from zero up to and including `limit`.
     public mutating func duration(upTo limit: Duration) -> Duration {
         guard limit > .zero else { return .zero }
         return .nanoseconds(Int64.random(in: 0...limit.nanoseconds, using: &self))

@@ -1,21 +1,23 @@
-/// What the replicated register asks of the document that it carries.
+/// The properties that Raft needs from the document that it replicates.
 ///
-/// The register replicates one full document, not a log: an entry replaces the one before it (protocol: The
-/// register).
+/// The members replicate one complete document instead of a log, and each new entry replaces the previous
+/// one. The place where a member stores these entries is called the *register* (protocol: The register).
 public protocol RegisterDocument: Hashable, Codable, Sendable {
-    /// Who votes. In force from the moment a document is *accepted*.
+    /// The members that vote. A change of the voters takes effect as soon as a member *accepts* the document,
+    /// even before the document is committed.
     var voters: Voters { get }
-    /// Everyone who receives the register: voters, learners, witnesses; sorted.
+    /// All members that receive the document (voters, non-voters and witnesses), sorted by name.
     var recipients: [MemberID] { get }
-    /// How long a leader may act without a majority.
+    /// How long a leader may keep acting without a new acknowledgement from a majority.
     var lease: Duration { get }
-    /// The member that holds, or last held, the primary role.
+    /// The member that is the primary or was the primary most recently, or nil if there is none.
     var primaryMember: MemberID? { get }
-    /// The instance on record for a member; nil for a stranger. Votes of another instance don't count.
+    /// Returns the instance (the ID of the state directory) that the document records for `member`, or nil if
+    /// the document does not list the member. Votes from any other instance do not count.
     func instance(of member: MemberID) -> Instance?
 }
 
-/// The place of an entry in the register's history: later terms win, then later indices.
+/// The position of an entry in the register's history. Versions are ordered by term first, and then by index.
 public struct Version: Hashable, Comparable, Codable, Sendable, CustomStringConvertible {
     public var term: Term
     public var index: UInt64
@@ -33,7 +35,7 @@ public struct Version: Hashable, Comparable, Codable, Sendable, CustomStringConv
     }
 }
 
-/// One state of the register.
+/// One version of the replicated document, together with its version number.
 public struct Entry<Document: RegisterDocument>: Hashable, Codable, Sendable {
     public var version: Version
     public var document: Document
@@ -44,13 +46,14 @@ public struct Entry<Document: RegisterDocument>: Hashable, Codable, Sendable {
     }
 }
 
-/// The one vote of a term: to a member, and to one start of it.
+/// The single vote that a member may give in a term. It names the candidate and one run of the candidate's
+/// agent, so that a restarted or duplicated candidate cannot receive the same vote again.
 public struct CastVote: Hashable, Codable, Sendable {
     public var candidate: MemberID
     public var nonce: BootNonce
 }
 
-/// What a member must find again after a crash (protocol: What is on disk).
+/// The Raft state that a member keeps on disk, because it must survive a crash (protocol: What is on disk).
 public struct HardState<Document: RegisterDocument>: Hashable, Codable, Sendable {
     public var term: Term = 0
     public var votedFor: CastVote?
@@ -63,9 +66,11 @@ public struct HardState<Document: RegisterDocument>: Hashable, Codable, Sendable
     public var committedVersion: Version { committed?.version ?? .none }
 }
 
-/// A voter's word not to help anyone else to lead before `until` (protocol: Promises).
+/// A member's commitment not to help any member other than `leader` become the leader before `until`
+/// (protocol: Promises). The leader's lease depends on these promises.
 ///
-/// Kept in tmpfs with the boot id, so that it survives the agent but not the machine.
+/// A promise is stored in tmpfs together with the boot ID, so it survives a restart of the agent but not a
+/// reboot of the machine.
 public struct Promise: Hashable, Codable, Sendable {
     public var leader: MemberID
     public var instance: Instance

@@ -1,8 +1,11 @@
-/// What the rules ask of the register at every step, drawn from its two slots whenever they change.
+/// A summary of the *register*, which holds a member's accepted and committed versions of the replicated
+/// document. The summary contains what Raft reads at every step, and is rebuilt whenever either version
+/// changes.
 ///
-/// Documents are large and their type is not known here; this keeps each step from copying them.
+/// Documents are large and of a generic type, so the summary saves each step from copying them.
 struct RegisterView: Hashable, Sendable {
-    /// A member of the accepted document, under the instance on record.
+    /// A member that the accepted document lists, with the instance (the ID of the state directory) that the
+    /// document records for it.
     struct Seat: Hashable, Sendable {
         var member: MemberID
         var instance: Instance?
@@ -10,15 +13,17 @@ struct RegisterView: Hashable, Sendable {
 
     var accepted = Version.none
     var committed = Version.none
-    /// Of the accepted document; nil while the register is empty.
+    /// The lease duration in the accepted document, or nil while the register is empty.
     var lease: Duration?
     var committedLease: Duration?
-    /// Who votes: the *accepted* document says so, committed or not (protocol: Voter changes).
+    /// The voters in the *accepted* document, which are in force even before that document is committed
+    /// (protocol: Voter changes). The value is nil while the register is empty.
     var voters: Voters?
-    /// Everyone who receives the register, and everyone who votes; sorted.
+    /// All members that receive the document or have a vote, sorted by name.
     var seats: [Seat] = []
 
-    /// The longer lease of the two slots: what a promise, and the wait after a boot, must outlast.
+    /// The longer of the lease durations in the accepted and the committed document. A promise not to elect
+    /// another leader must outlast this duration, and so must the wait before voting after a reboot.
     var longestLease: Duration { max(lease ?? .zero, committedLease ?? .zero) }
 
     func instance(of member: MemberID) -> Instance? {

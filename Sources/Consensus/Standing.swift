@@ -1,15 +1,20 @@
-/// What the guard's state lets this member promise (protocol: Promises). An agent that does not know grants
-/// nothing.
+/// The agent's knowledge of its guard, the process that stops the local primary when the lease expires. The
+/// guard is *armed* while it lets Postgres run as the primary.
+///
+/// A member grants a vote only if its guard is known to be disarmed, so that it never helps to elect another
+/// leader while its own Postgres may accept writes (protocol: Promises).
 public enum GuardStanding: Hashable, Sendable {
     case unknown
     case disarmed
     case armed(epoch: Term)
 }
 
-/// Whether, and how soon, this member may campaign; decided by the rules of Supervision.
+/// Whether this member may campaign for leadership, and how soon. The `Supervision` module computes the
+/// value.
 public struct Fitness: Hashable, Sendable {
     public var mayLead: Bool
-    /// How many members are fitter: each delays the first attempt by one rank step.
+    /// The number of members that are better candidates than this one. Each of them delays this member's
+    /// campaign by one `Timings.rankStep`.
     public var rank: Int
 
     public init(mayLead: Bool, rank: Int) {

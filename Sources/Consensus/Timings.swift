@@ -1,35 +1,44 @@
 @_exported public import Units
 
-/// Every time limit of the protocol, derived from the lease (protocol: Times).
+/// All timeouts and intervals of the election protocol, most of which derive from the lease duration
+/// (protocol: Times). The lease is the leader's time-limited permission to run the primary, and the *guard*
+/// is the process that stops the primary when the lease expires.
 public struct Timings: Hashable, Sendable {
-    /// The greatest error of a clock's rate that the protocol bears: 0.1 %.
+    /// The largest error in a clock's rate that the protocol tolerates, which is 0.1 %.
     public static let clockRateError = 0.001
 
     public let lease: Duration
     public let heartbeat: Duration
-    /// How long a voter keeps its word after it acknowledged a heartbeat.
+    /// How long a voter refuses to elect another leader after it has acknowledged a heartbeat.
     public let promise: Duration
-    /// Before the lease ends by this much, the guard starts to kill: covers wake-up, kill and reaping.
+    /// How long before the lease expires the guard starts to kill Postgres. The margin gives the guard time
+    /// to wake up, kill the processes and reap them.
     public let killMargin: Duration
-    /// Before the lease ends by this much, a leader without a majority starts a fast stop.
+    /// How long before the lease expires a leader without a majority starts a fast shutdown of Postgres.
     public let demoteMargin: Duration
-    /// Candidates spread their first attempt over this.
+    /// The period over which candidates spread their first election attempts, so that the attempts rarely
+    /// collide.
     public let electionSpread: Duration
-    /// A candidate waits this much for each member that is fresher than itself.
+    /// How long a candidate delays its campaign for each member that is a better candidate.
     public let rankStep: Duration
     public let freezeTimeout: Duration
-    /// In asynchronous mode: how long a new leader waits for members beyond the majority to freeze.
+    /// In asynchronous mode, how long a new leader waits for further members to freeze (stop receiving WAL)
+    /// after a majority has done so.
     public let freezeGrace: Duration
     public static let promoteTimeout = Duration.seconds(60)
-    /// Without progress, until a switchover holds clients. Its other timeouts derive from this one.
+    /// How long a switchover may go without progress in the steps before it holds clients. The other timeouts
+    /// of a switchover derive from this value.
     public static let switchoverTimeout = Duration.seconds(30)
 
-    /// How long after its deadline the guard kills a suspended primary.
+    /// How long the guard keeps a primary suspended (its processes stopped by SIGSTOP) after its deadline,
+    /// before the guard kills it.
     public static let suspension = Duration.seconds(20)
-    /// Voters that regain a majority let a suspended primary campaign first. ARP asks once a second.
+    /// How long voters wait before they campaign after a network outage has ended, so that a suspended
+    /// primary can campaign first. The value allows for ARP, which retries only once a second.
     public static let headStart = Duration.milliseconds(1500)
 
-    /// There must be at least this for the slowest round trip to a voter: less is eaten by a loaded machine.
+    /// The smallest acceptable `roundTripBudget`. A busy machine can use up a smaller budget through its own
+    /// delays.
     public static let leastRoundTrip = Duration.milliseconds(50)
 
     public init(lease: Duration, heartbeat: Duration? = nil) {
@@ -44,34 +53,41 @@ public struct Timings: Hashable, Sendable {
         freezeGrace = .milliseconds(300)
     }
 
-    /// How long a promise must last to outlive a lease on a leader's clock, whichever of the two runs fast.
+    /// Returns how long a voter must refuse to elect another leader in order to outlast `lease` on the
+    /// leader's clock, even if the voter's clock runs fast and the leader's runs slow.
     public static func promise(of lease: Duration) -> Duration {
         lease.scaled(by: 1 + 2 * clockRateError) + .milliseconds(20)
     }
 
-    /// After a start without a remembered promise, no vote is given for this long.
+    /// How long a member refuses to vote after it starts without remembering its last promise to a leader.
+    /// Any forgotten promise has expired by the end of this wait.
     public var bootWait: Duration { promise }
 
-    /// With more between two heartbeats the lease would end before the answers are back.
+    /// The longest heartbeat interval that this lease allows. With a longer interval, the lease could run out
+    /// before the answers arrive.
     public var longestHeartbeat: Duration {
         max(lease.scaled(by: 0.1), (lease - demoteMargin - Timings.leastRoundTrip) / 3)
     }
 
-    /// The same with no more time between two heartbeats than the lease bears: one may be set on a node that
-    /// was made for a longer lease.
+    /// Returns these timings with the heartbeat interval capped at `longestHeartbeat`. The cap is needed
+    /// because a node's heartbeat setting may have been chosen for a longer lease than the cluster's current
+    /// one.
     func bearable() -> Timings {
         heartbeat <= longestHeartbeat ? self : Timings(lease: lease, heartbeat: longestHeartbeat)
     }
 
-    /// What a leader has for a stop of its own before the guard begins to kill.
+    /// How long a leader has to shut Postgres down before the guard starts to kill it.
     public var timeToStop: Duration { demoteMargin - killMargin }
 
-    /// What the guard has to suspend a primary. The rest of the margin is for the kill if that fails.
+    /// How long the guard may take to suspend a primary. The rest of `killMargin` is reserved for killing
+    /// Postgres if the suspension fails.
     public var timeToSuspend: Duration { killMargin / 2 }
 
-    /// The slowest round trip to a voter at which three lost heartbeats still do not end a lease.
+    /// The longest round-trip time to a voter at which the leader can lose three heartbeats and still keep
+    /// its primary running.
     public var roundTripBudget: Duration { lease - demoteMargin - heartbeat * 3 }
 
-    /// An agent that is back within this, less four round trips and two syncs, keeps its primary running.
+    /// The time that an agent has to restart without losing its running primary. Four network round trips and
+    /// two disk syncs after the restart must also fit into this time.
     public var agentRestartBudget: Duration { lease - killMargin - heartbeat }
 }

@@ -1,5 +1,6 @@
 extension BinaryInteger {
-    /// So many bytes for people, in powers of 1024 as Postgres counts: `372 B`, `12 MB`, `1.5 GB`.
+    /// This number of bytes in a human-readable form, such as `372 B`, `12 MB` or `1.5 GB`. The units are
+    /// powers of 1024, as in Postgres.
     public var byteSize: String {
         let units = ["B", "kB", "MB", "GB", "TB"]
         let power = units.indices.last { magnitude >> (10 * $0) > 0 } ?? 0

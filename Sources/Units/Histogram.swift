@@ -1,7 +1,8 @@
-/// Counts times, in seconds, as Prometheus does.
+/// A histogram of durations in seconds, with cumulative buckets as in Prometheus.
 public struct Histogram: Sendable {
     public let bounds: [Double]
-    /// How many took no longer than each bound.
+    /// For each element of `bounds`, the number of recorded durations that were less than or equal to that
+    /// bound.
     public private(set) var counts: [Int]
     public private(set) var count = 0
     public private(set) var sum = 0.0
