@@ -2,8 +2,10 @@ internal import Platform
 internal import Supervision
 internal import Synchronization
 
-/// Runs the operation that each `PostgresOrder` stands for.
+/// Maps each `PostgresOrder`, which is a request from the agent's decision logic, to the operation that
+/// carries it out.
 extension OperationContext {
+    /// Runs the operation for `order`, and returns its result together with a new status report of Postgres.
     func outcome(of order: PostgresOrder) -> PostgresOutcome {
         var outcome = PostgresOutcome(result: .done, report: PostgresReport(state: .starting, takenAt: .zero))
         do {
@@ -15,13 +17,16 @@ extension OperationContext {
             outcome.result = .failed("\(error)")
             outcome.damagedFiles = (error as? BaseBackup.Damage)?.files
         }
-        // A report costs more than an idle member's round of slots, and the poller looks right afterwards.
+        // No status report is taken after these operations succeed. On an idle member the report would cost
+        // more than the slot maintenance itself, and `PostgresPoller` polls right afterwards anyway.
         if order.kind == .tendSlots || order.kind == .askPartner, outcome.result == .done { return outcome }
         outcome.report = Self.report(by: statusQuery)
         return outcome
     }
 
-    /// - Parameter found: gets what the operation has found, even if it then fails.
+    /// Runs the operation for `order`, and throws if the operation fails.
+    ///
+    /// - Parameter found: receives the operation's findings, which are kept even if the operation then fails.
     private func perform(_ order: PostgresOrder, _ found: inout PostgresOutcome) throws
         -> PostgresOutcome.Result
     {
@@ -33,7 +38,8 @@ extension OperationContext {
         case .stop(var bound, let draining, let dispensable, let successor, let isPatient):
             let began = BootClock.now()
             if draining > .zero { Drain(context: self).drain(within: draining) }
-            // A shutdown that is cut short would lose what a new session commits after the flush.
+            // With a successor, Postgres may be killed before its shutdown is complete. What a new session
+            // commits after the flush would then be lost, so pending logins are awaited before the flush.
             let isCutShort = successor != nil
             if draining > .zero, isCutShort { Drain(context: self).awaitLogins(within: draining / 5) }
             if draining > .zero || successor != nil {

@@ -2,13 +2,17 @@ internal import Consensus
 internal import Platform
 internal import Supervision
 
-/// Makes the first data directory of a cluster, by initdb or from adopted data (protocol: Bootstrap).
+/// Creates the first data directory of a new cluster, either by running initdb or by adopting an existing
+/// data directory (protocol: Bootstrap).
 struct Initialize {
+    /// The election term of this bootstrap attempt. It is written to a marker file in the new data directory.
     let attempt: Term
     let credentials: Credentials
 
-    /// The server log and the agent's log often end up in one stream. `archive_mode` takes a restart, so it
-    /// is on before there is anything to archive to.
+    /// The lines that are appended to `postgresql.conf` after initdb.
+    ///
+    /// The log prefix begins with "postgres", because the server log and the agent's log often end up in one
+    /// stream. `archive_mode` is on even before backups are configured, because changing it needs a restart.
     static let settings = """
 
         log_line_prefix = 'postgres %m [%p] %q%u@%d %r '
@@ -35,7 +39,8 @@ struct Initialize {
                 )
             }
             try context.requireStopped(doing)
-            // This is adopted data and no leftover: an earlier attempt took it over and got no further.
+            // An earlier bootstrap attempt adopted this data and then stopped. The data is the operator's, so
+            // it must be kept, unlike the leftover of an initdb.
             if Files.exists(instance.adoptedMarker) { return try markBootstrap(in: instance.dataDirectory) }
         }
         try DataDirectory.checkReplaceable(instance)

@@ -1,14 +1,15 @@
 internal import Supervision
 internal import Synchronization
 
-/// Brings a new password, or new keys, to an operation that runs already. A clone takes hours, and opens
-/// connections until its end.
+/// Passes a changed replication password, or changed TLS keys, to an operation that is already running. A
+/// clone can take hours, and opens new connections until it ends.
 final class LoginRenewal: Sendable {
     private let newest = Mutex<MemberLogin?>(nil)
 
     func renew(_ login: MemberLogin) { newest.withLock { $0 = login } }
 
-    /// The source of the order, with the login for a connection that begins now.
+    /// Returns `source` with the credentials that a new connection must use now. `source` is returned
+    /// unchanged if the credentials have not changed since the operation began.
     func current(_ source: Upstream, from instance: PostgresInstance) -> Upstream {
         guard let login = newest.withLock({ $0 }) else { return source }
         return SourcePassword(instance: instance).settled(source.with(login))

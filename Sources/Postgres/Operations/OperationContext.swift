@@ -1,17 +1,21 @@
 internal import Platform
 internal import Supervision
 
-/// What every operation works with while it runs on a worker thread.
+/// Everything that an operation on the local Postgres, such as a start, promotion or clone, needs while it
+/// runs on a worker thread.
 struct OperationContext {
     let instance: PostgresInstance
     let guardEndpoint: GuardEndpoint
     let verified: Verified
     let cancellation: Cancellation
+    /// Sends a progress message or a note from the operation to the agent's event loop.
     let tell: @Sendable (OperationMessage) -> Void
-    /// The lane's own status query, whose session may serve the next operation too.
+    /// The status query of the worker thread that runs this operation. Its database session may be reused by
+    /// the thread's next operation.
     let statusQuery: StatusQuery
     var catalogArchives: CatalogArchiveSource?
-    /// See `PostgresExecutor.listenerMark`.
+    /// The marker statement of the `LISTEN` sessions that a drain must not terminate. See
+    /// `PostgresExecutor.listenerMark`.
     var listenerMark: String?
     var renewal = LoginRenewal()
 
@@ -19,32 +23,38 @@ struct OperationContext {
     var settings: ManagedSettings { ManagedSettings(instance: instance) }
     var wal: WALDirectory { WALDirectory(instance.dataDirectory) }
 
-    /// The bounds of the poll interval while Postgres starts or settles.
+    /// The shortest and the longest poll interval while waiting for Postgres to start, or for a standby's WAL
+    /// position to become final.
     static let startPollInterval = Duration.milliseconds(10)...(.milliseconds(500))
 
-    /// Reports the current state, or `unresponsive` when Postgres does not answer. That report is dated back
-    /// so that it replaces no other: the poller, which waits longer, decides when Postgres hangs.
+    /// Returns a report of the current state of Postgres, or an `unresponsive` report if Postgres does not
+    /// answer within two seconds.
+    ///
+    /// The `unresponsive` report has the timestamp zero, so that it never replaces another report. Only
+    /// `PostgresPoller`, which waits longer, decides that Postgres hangs.
     static func report(by statusQuery: StatusQuery) -> PostgresReport {
         Wait.run(.seconds(2), every: .milliseconds(50)) { _ in statusQuery.look() }
             ?? PostgresReport(state: .unresponsive, takenAt: .zero)
     }
 
-    /// Opens a session as the agent's own role.
+    /// Opens a session on the local Postgres as the agent's own role.
     func openSession() throws(PostgresError) -> Connection {
         try instance.openSession(until: .after(.seconds(5)))
     }
 
-    /// Opens a session as the replication role on the source of a clone or a rewind.
+    /// Opens a session as the replication role on another server, such as the source of a clone or a rewind.
     func openSession(at source: Upstream) throws(PostgresError) -> Connection {
         try renewal.current(source, from: instance).session(from: instance, until: .after(.seconds(15)))
     }
 
+    /// Logs a message for the operator, and sends it to the agent as an `OperationMessage.note`.
     func note(_ text: String) {
         Log.notice(text)
         tell(.note(text))
     }
 
-    /// Notes a text unless it was the last one under this topic. Nil means that there is nothing to report.
+    /// Logs and reports `text`, unless it equals the previous text for `topic`. A nil `text` reports nothing
+    /// and clears the previous text.
     func note(_ text: String?, ifNewAbout topic: String) {
         if verified.isNews(topic, text), let text { note(text) }
     }
@@ -67,7 +77,8 @@ struct OperationContext {
         try instance.endArchiveWorkers()
     }
 
-    /// The agent neither changes files under a Postgres that somebody else started nor stops it.
+    /// Throws if a Postgres that the guard (the agent's supervisor process for Postgres) did not start is
+    /// running in the data directory. The agent never stops such a server, and never changes its files.
     func requireNoOtherPostmaster(_ doing: String) throws {
         guard let other = Postmaster.find(instance) else { return }
         throw PostgresError.refused(
@@ -77,7 +88,7 @@ struct OperationContext {
     }
 }
 
-/// The error of an operation that cannot succeed however often it is tried.
+/// The error of an operation that can never succeed, so that retrying is useless.
 struct Impossible: Error, CustomStringConvertible {
     let description: String
 

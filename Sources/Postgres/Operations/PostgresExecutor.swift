@@ -2,12 +2,13 @@ public import Platform
 public import Supervision
 internal import Synchronization
 
-/// Runs operations on the local Postgres, off the control thread. Operations make no decisions, and they are
-/// idempotent.
+/// Runs operations on the local Postgres in worker threads, so that they do not block the agent's event loop.
+/// An operation carries out one request (a `PostgresOrder`). It makes no decisions, and it is idempotent.
 ///
-/// Foreground operations run one after the other. Background operations (settings, slots) run beside them,
-/// and so do checkpoints and archiving. All methods MUST be called on the loop's thread, and all handlers are
-/// called there.
+/// Each worker thread is called a lane. Foreground operations, such as starts and promotions, run one after
+/// the other in one lane. Background operations (settings, slots), checkpoints and archiving have lanes of
+/// their own. All methods MUST be called on the event loop's thread, and all handlers are called on that
+/// thread.
 public final class PostgresExecutor {
     private let instance: PostgresInstance
     private let guardEndpoint: GuardEndpoint
@@ -22,13 +23,17 @@ public final class PostgresExecutor {
     private let verified = Verified()
     private var running: [JobID: (cancellation: Cancellation, renewal: LoginRenewal)] = [:]
     private var login: MemberLogin?
-    /// The running operations that change what Postgres reports.
+    /// The running operations that change the state of Postgres. While there are any, the poller keeps to its
+    /// normal, slow interval, because each operation ends with a status report of its own.
     private var changing: Set<JobID> = [] { didSet { poller.yield(!changing.isEmpty) } }
-    /// Ends the `LeftoverWAL` that may be running.
+    /// Cancels the `LeftoverWAL` task, if one is running. That task archives the WAL that this member left
+    /// unarchived as a primary.
     private var rest = Cancellation()
-    /// How a standby gets the primary's files in a major upgrade.
+    /// The function by which a standby fetches the primary's upgraded catalog files during a major upgrade.
     public var catalogArchives: CatalogArchiveSource?
-    /// The last statement of a held listener, which must stay until no other session can notify it.
+    /// The marker statement that the proxy runs last in a `LISTEN` session that it holds during a switchover.
+    /// A drain does not terminate such a session, because the session must stay open until no other session
+    /// can send it a notification.
     public var listenerMark: String?
 
     public init(
@@ -49,9 +54,12 @@ public final class PostgresExecutor {
         partner = try OperationLane("pg-partner", loop, instance, keepsSession: false)
     }
 
+    /// Queues the operation for `order` on the worker thread for its kind.
+    ///
     /// - Parameters:
-    ///   - messages: gets the progress and notes for the operator; never called after `completion`.
-    ///   - completion: called exactly once, with a report taken after the operation's end.
+    ///   - messages: receives progress messages and notes for the operator. It is never called after
+    ///     `completion`.
+    ///   - completion: is called exactly once, with a status report taken after the operation has ended.
     public func perform(
         _ job: JobID, _ order: PostgresOrder, messages: @escaping (OperationMessage) -> Void,
         completion: @escaping (PostgresOutcome) -> Void
@@ -61,8 +69,8 @@ public final class PostgresExecutor {
         let forwarder = Forwarder<OperationMessage>(loop: loop) { [weak self] message in
             if self?.running[job] != nil { messages(message) }
         }
-        // One poll is enough after a background operation, most of which run every few seconds. A decision
-        // that waits for standbys asks for close polling itself.
+        // After a background operation one poll is enough, because most of them run every few seconds. A
+        // decision that waits for standbys requests frequent polling itself.
         let isBackground = order.kind.lane != .foreground
         if !isBackground || order.kind == .configure { changing.insert(job) }
         if Self.endsLeftoverWAL(order) { rest.cancel() }
@@ -90,7 +98,7 @@ public final class PostgresExecutor {
                 self?.tidyUp(after: order, outcome)
                 if case .startStandby = order { self?.archiveRest() }
                 completion(outcome)
-                // The node may order the next operation first.
+                // Polling resumes after a short delay, in which the agent may start the next operation.
                 self?.loop.after(PostgresPoller.close) { [weak self] in
                     self?.changing.remove(job)
                     if isBackground { self?.poller.lookOnce() } else { self?.poller.hurry() }
@@ -108,7 +116,8 @@ public final class PostgresExecutor {
         }
     }
 
-    /// `LeftoverWAL` needs `pg_wal` as the former primary has left it.
+    /// Whether `order` must cancel a running `LeftoverWAL` task. That task needs `pg_wal` to stay as the
+    /// former primary left it.
     private static func endsLeftoverWAL(_ order: PostgresOrder) -> Bool {
         switch order {
         case .follow, .freeze, .compareWAL: false
@@ -116,7 +125,9 @@ public final class PostgresExecutor {
         }
     }
 
-    /// No order waits for this, because other members may be waiting for the standby.
+    /// Starts a `LeftoverWAL` task, which archives the WAL that this member left unarchived as a primary. The
+    /// task runs in the background and does not delay the start operation, because other members may be
+    /// waiting for this standby.
     private func archiveRest() {
         let names = verified.takeUnarchived()
         if names.isEmpty { return }
@@ -135,7 +146,8 @@ public final class PostgresExecutor {
         }
     }
 
-    /// Streaming under the name of a valid member proves a clone, so the data that it replaced may go.
+    /// Removes the data that a clone has replaced, after a successful `follow` under the member's synchronous
+    /// `application_name`. Only a member with valid data uses that name, so the old data is no longer needed.
     private func tidyUp(after order: PostgresOrder, _ outcome: PostgresOutcome) {
         guard case .follow(let upstream) = order, outcome.result == .done,
             upstream.applicationName.hasPrefix(Member.synchronousPrefix)
@@ -143,7 +155,8 @@ public final class PostgresExecutor {
         releasePreviousData()
     }
 
-    /// Removes the data that a valid clone has replaced, if the clone's pages were found undamaged.
+    /// Removes the old data directory that a valid clone has replaced, provided that the clone's pages were
+    /// checked and found undamaged.
     public func releasePreviousData() {
         let work: @Sendable () -> Void = { [instance, verified] in
             verified.cloneFiles.withLockIfAvailable { _ in DataDirectory.releasePrevious(instance) }
@@ -151,25 +164,27 @@ public final class PostgresExecutor {
         do {
             try background.thread.submit(work, then: {})
         } catch {
-            // The next follow tries again.
+            // The next successful `follow` operation retries the removal.
             Log.info(
                 "the agent will retry the removal of the old data directory, which could not be started",
                 [("reason", error.description)])
         }
     }
 
-    /// Asks a running operation to end as soon as it can. Its completion says that it was cancelled, or that
-    /// it had finished.
+    /// Asks a running operation to stop as soon as it can. Its completion handler is still called, and
+    /// reports either the cancellation or the operation's normal result.
     public func cancel(_ job: JobID) { running[job]?.cancellation.cancel() }
 
-    /// Takes the login of the committed document, which the running operations may be older than.
+    /// Passes the cluster's current replication credentials to the running operations, which may have been
+    /// started with older credentials.
     public func follow(_ newest: MemberLogin) {
         guard newest != login else { return }
         login = newest
         for operation in running.values { operation.renewal.renew(newest) }
     }
 
-    /// Lets running operations finish (a clone is cancelled) and ends the threads.
+    /// Requests the cancellation of all running operations, such as a clone, lets them finish, and stops the
+    /// worker threads.
     public func stop() {
         for operation in running.values { operation.cancellation.cancel() }
         rest.cancel()
@@ -177,11 +192,13 @@ public final class PostgresExecutor {
     }
 }
 
-/// A thread that runs operations one after the other, with the session that it keeps between them.
+/// A worker thread that runs operations one after the other, together with the database session that it may
+/// keep between operations.
 ///
-/// `@unchecked Sendable`: only the lane's own thread touches the status query.
+/// The class is `@unchecked Sendable` because only its own thread uses `statusQuery`.
 private final class OperationLane: @unchecked Sendable {
-    /// How many operations may wait. The rules issue one at a time, so reaching this is a bug of the caller.
+    /// The maximum number of queued operations. The agent's decision logic issues one operation at a time, so
+    /// reaching this limit is a bug in the caller.
     private static let limit = 16
 
     let thread: WorkerThread
@@ -197,7 +214,7 @@ private final class OperationLane: @unchecked Sendable {
     }
 }
 
-/// Whether a running operation is still wanted.
+/// A thread-safe flag that asks a running operation to stop. The operation checks the flag between its steps.
 final class Cancellation: Sendable {
     private let flag = Atomic<Bool>(false)
 
@@ -209,9 +226,10 @@ final class Cancellation: Sendable {
     }
 }
 
-/// Brings a value from any thread to a handler on the loop, a turn later.
+/// Passes a value from any thread to a handler, which runs in a later iteration of the event loop.
 ///
-/// `@unchecked Sendable`: the handler is made on the loop and only called there.
+/// The struct is `@unchecked Sendable` because the handler is created and called only on the event loop's
+/// thread.
 private struct Forwarder<Value: Sendable>: @unchecked Sendable {
     let loop: EventLoop
     let handler: (Value) -> Void

@@ -2,25 +2,31 @@ internal import Platform
 internal import Supervision
 internal import Synchronization
 
-/// Has the next primary read the pages of this primary's shared buffers into its page cache
-/// (docs/internals/switchover.md: Prewarming).
+/// Warms the page cache of the next primary before a switchover. It lists the pages in the current primary's
+/// shared buffers, and makes the next primary read the same pages from disk (docs/internals/switchover.md:
+/// Prewarming).
 final class Prewarm: Sendable {
-    /// The switchover waits no longer, while clients still write.
+    /// The longest time for which prewarming delays the switchover. Clients can still write during this time.
     private static let timeout = Duration.seconds(5)
-    /// 1 GB: few disks read more scattered pages within the timeout.
+    /// The maximum number of pages to prewarm, which is 1 GB. Few disks can read more scattered pages within
+    /// `timeout`.
     private static let mostPages = 131_072
-    /// Each session waits for one read at a time.
+    /// The maximum number of parallel sessions on the next primary. Several are used because each session
+    /// issues only one read at a time.
     private static let mostReaders = 4
-    /// Fewer batches are not worth another login.
+    /// The number of batches for which one session is opened. Fewer batches are not worth the cost of another
+    /// login.
     private static let batchesPerReader = 16
 
-    /// The values for `reading`, the most used pages last.
+    /// The batches that are still to be read, each as the parameter values for the query `reading`. The most
+    /// used pages are last, because the readers take batches from the end.
     private let batches: Mutex<[[String?]]>
     private let bytes = Atomic(0)
     private let deadline = Deadline.after(timeout)
     private let readers = Mutex<[Thread]>([])
 
-    /// Lists the buffers, and begins to read them at `target`. `finish` must follow.
+    /// Lists the local shared buffers, and starts threads that read the same pages on `target`. The caller
+    /// must call `finish` afterwards.
     init(_ target: Upstream, in context: OperationContext) {
         let list: [[String?]]
         do { list = try Self.list(by: try context.openSession(), until: deadline) } catch {
@@ -42,9 +48,9 @@ final class Prewarm: Sendable {
         }
     }
 
-    /// Waits until all is read or the time is over.
+    /// Waits until all pages have been read or the timeout has expired.
     ///
-    /// - Returns: how many bytes the target has read.
+    /// - Returns: the number of bytes that the next primary has read.
     @discardableResult
     func finish() -> Int {
         for reader in readers.withLock({ exchange(&$0, with: []) }) { reader.join() }
@@ -62,8 +68,10 @@ final class Prewarm: Sendable {
         } catch { Log.notice("\(target.member) is not fully prewarmed: \(error)") }
     }
 
+    /// Lists the pages in the local shared buffers, as batches for the query `reading`.
+    ///
     /// The function of pg_buffercache is declared in a transaction that is never committed, so no database
-    /// needs the extension. The replica role keeps event triggers from firing.
+    /// needs the extension. `session_replication_role = replica` keeps event triggers from firing.
     private static func list(by session: Connection, until deadline: Deadline) throws(PostgresError)
         -> [[String?]]
     {
@@ -78,7 +86,9 @@ final class Prewarm: Sendable {
         return try session.query(listing, [String(mostPages)], until: deadline).cells
     }
 
-    /// Batches of 32 runs of up to 32 adjacent pages: paths, offsets and lengths. The most used come first.
+    /// The query that groups the buffered pages into runs of up to 32 adjacent pages, and the runs into
+    /// batches of 32. Each row is one batch, as three arrays: file paths, byte offsets and lengths. The most
+    /// used pages come first.
     private static let listing = """
         with buffer as (
             select * from pg_temp.buffers() as buffer (
@@ -102,7 +112,8 @@ final class Prewarm: Sendable {
         select array_agg(path), array_agg(start), array_agg(bytes) from run group by batch order by batch
         """
 
-    /// A standby has no files of unlogged tables, and may not have replayed the newest ones.
+    /// The query that reads one batch on the next primary. It ignores missing files, because a standby has no
+    /// files for unlogged tables, and may not have replayed the creation of the newest files.
     private static let reading = """
         select sum(length(pg_read_binary_file(path, start, bytes, true)))
         from unnest($1::text[], $2::int8[], $3::int8[]) as run (path, start, bytes)

@@ -1,14 +1,15 @@
 internal import Platform
 internal import Supervision
 
-/// Finds the password of the replication role that a source accepts.
+/// Finds out which password of the replication role another server (the source) currently accepts.
 ///
-/// A password reaches standbys by WAL. So a relay, a frozen standby or a primary that was just promoted may
-/// still expect a former one.
+/// A password change reaches the standbys through the WAL. So a cascading standby, a standby that has stopped
+/// receiving WAL, or a primary that was just promoted may still expect an earlier password.
 struct SourcePassword {
     let instance: PostgresInstance
 
-    /// For one login. It is short, because a failover may wait for the same lane.
+    /// The timeout for one login attempt. It is short, because the steps of a failover may be queued behind
+    /// this login on the same worker thread.
     private static let timeout = Duration.seconds(2)
 
     func accepted(by source: Upstream) throws(PostgresError) -> String {
@@ -18,14 +19,16 @@ struct SourcePassword {
     }
 
     private func logIn(to source: Upstream, with password: String) throws(PostgresError) {
-        // Under the standby's own name it would show as that standby in pg_stat_replication.
+        // The test login has its own `application_name`. With the standby's name, the connection would appear
+        // as that standby in `pg_stat_replication`.
         let own = ["password": password, "replication": "true", "application_name": "matriarch_password"]
         let parameters = source.parameters(from: instance).merging(own) { $1 }
         _ = try Connection.open(parameters, until: .after(Self.timeout))
     }
 
-    /// The order with the passwords that its sources accept. `Follow` asks for its own, and only when no
-    /// stream runs.
+    /// Returns `order` with the password of each of its source servers replaced by the password that the
+    /// server accepts. A `follow` order is not changed, because `Follow` tests the passwords itself, and only
+    /// if the standby is not streaming.
     func settled(in order: PostgresOrder) -> PostgresOrder {
         switch order {
         case .clone(var plan):
@@ -55,7 +58,8 @@ struct SourcePassword {
         }
     }
 
-    /// A source that accepts no login keeps the newest password, and the operation reports its error.
+    /// Returns `source` with the password that the server accepts. If every login fails, the newest password
+    /// is kept, and the operation reports the error when it connects.
     func settled(_ source: Upstream) -> Upstream {
         guard !source.formerPasswords.isEmpty, let password = try? accepted(by: source) else { return source }
         var source = source
@@ -65,7 +69,8 @@ struct SourcePassword {
 }
 
 extension Upstream {
-    /// Tries the newest password first, and the next one only when a password is refused.
+    /// Returns the first password with which `logIn` succeeds, beginning with the newest. An earlier password
+    /// is tried only after the error `invalid_password` (28P01); any other error is thrown.
     func firstAcceptedPassword(by logIn: (String) throws(PostgresError) -> Void) throws(PostgresError)
         -> String
     {

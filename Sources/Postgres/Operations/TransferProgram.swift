@@ -2,7 +2,7 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// Runs pg_basebackup or pg_rewind against another member.
+/// Runs pg_basebackup or pg_rewind against another member, and reports the program's progress.
 struct TransferProgram {
     let context: OperationContext
 
@@ -10,16 +10,18 @@ struct TransferProgram {
 
     /// How often the operation checks for cancellation while the program runs.
     private static let pollInterval = Duration.milliseconds(200)
-    /// How soon a dry run is ended after it has begun to copy.
+    /// The poll interval during a dry run. It is short, so that the program is stopped soon after it has
+    /// begun to copy files.
     private static let dryRunInterval = Duration.milliseconds(5)
     private static let captureBytes = 64 * 1024
 
-    /// Runs the program to its end and reports its progress.
+    /// Runs the program until it exits, and reports its progress. Throws if the program fails or the
+    /// operation is cancelled.
     ///
     /// - Parameters:
-    ///   - isDryRun: the program is ended when it begins to copy files.
-    ///   - onOutput: gets all of its output as it comes.
-    /// - Returns: the lines of its other output.
+    ///   - isDryRun: whether to stop the program as soon as it begins to copy files.
+    ///   - onOutput: receives each piece of the program's standard error as it arrives.
+    /// - Returns: the lines of the program's standard error, without the progress lines.
     func run(
         _ program: String, _ arguments: [String], from source: Upstream, _ doing: String,
         isDryRun: Bool = false, onOutput: ((ArraySlice<UInt8>) -> Void)? = nil
@@ -53,7 +55,8 @@ struct TransferProgram {
         return said
     }
 
-    /// Reads "23456/40960 kB (57%), 0/1 tablespace".
+    /// Parses the last progress line in `text`, such as "23456/40960 kB (57%), 0/1 tablespace". Returns nil
+    /// if `text` has no progress line.
     static func progress(_ text: String) -> TransferProgress? {
         guard let match = text.matches(of: #/(\d+)\/(\d+) kB/#).last, let done = UInt64(match.1),
             let all = UInt64(match.2)

@@ -2,34 +2,41 @@ internal import Platform
 internal import Supervision
 internal import Synchronization
 
-/// Remembers what was last verified about the local Postgres, so that it is not proven again at each
-/// configuration, and which notes the operator has seen.
+/// The in-memory state that operations on the local Postgres keep between runs and share between threads. It
+/// records what was last verified, so that each `configure` operation need not verify it again, and which
+/// messages the operator has already seen.
 final class Verified: Sendable {
     private struct State {
-        /// Those of the last `configure` as primary.
+        /// The credentials that the last `configure` operation applied while this member was the primary.
         var credentials: Credentials?
-        /// The replication password as it was when it worked.
+        /// The replication password, and its verifier on the server, at the time when the password last
+        /// worked.
         var passwords: KeptPasswords?
-        /// The value by which commits wait and which every walsender uses.
+        /// The `synchronous_standby_names` that was last verified to be in force, both for commits and in
+        /// every walsender.
         var syncStandbys: SyncStandbysInForce?
         var archive: ArchiveMemory?
-        /// The WAL files that a former primary had not archived when it started as a standby.
+        /// The WAL files that this member, as a former primary, had not archived when it started as a
+        /// standby.
         var unarchived: [String] = []
+        /// The last message that was reported to the operator, by topic.
         var told: [String: String] = [:]
         var lastStart: Instant?
-        /// Runs in a row that ended with a crash soon after their start.
+        /// The number of consecutive runs of Postgres that crashed soon after their start.
         var shortRuns = 0
+        /// The ID of the major upgrade after which the databases were last analyzed.
         var analyzedUpgrade: String?
-        /// The WAL that a base backup had received when it filled the disk.
+        /// The amount of WAL, in bytes, that the last base backup had received when the disk became full.
         var cloneWAL: UInt64 = 0
     }
 
     private let state = Mutex(State())
-    /// Held by a clone and by a step of an upgrade from start to end, and by whatever removes their
-    /// leftovers. They run in different lanes.
+    /// The lock on the files of a clone or a major upgrade. A clone and each upgrade step hold it from start
+    /// to end, and so does the code that removes their leftover files. The lock is needed because these tasks
+    /// run on different threads.
     let cloneFiles = Mutex(())
 
-    /// The data is now that of another major version.
+    /// Clears all remembered state. It is called when the member changes to data of another major version.
     func forgetData() { state.withLock { $0 = State() } }
 
     var analyzedUpgrade: String? { state.withLock { $0.analyzedUpgrade } }
@@ -39,7 +46,8 @@ final class Verified: Sendable {
     func note(_ credentials: Credentials) { state.withLock { $0.credentials = credentials } }
     func forgetCredentials() { state.withLock { $0.credentials = nil } }
 
-    /// Whether this password has worked before, under any verifier.
+    /// Whether the password in `kept` is the one that last worked, even if its verifier on the server has
+    /// changed since.
     func hasWorked(_ kept: KeptPasswords) -> Bool {
         state.withLock { $0.passwords?.password == kept.password }
     }
@@ -51,7 +59,11 @@ final class Verified: Sendable {
     }
     func note(_ syncStandbys: SyncStandbysInForce) { state.withLock { $0.syncStandbys = syncStandbys } }
 
-    /// A round that is broken off may have taken marks from the archiver, so `awaited` is handed out once.
+    /// Returns the state that the previous archive operation left for `subject`, or an empty state.
+    ///
+    /// The set `awaited` lists the files that were left to the archiver, and is returned only once. An
+    /// interrupted archive operation may have removed the `.ready` marks of those files, so the set could be
+    /// out of date.
     func archiveMemory(of subject: ArchiveMemory.Subject) -> ArchiveMemory {
         state.withLock { state in
             defer { state.archive?.awaited = [] }
@@ -66,8 +78,10 @@ final class Verified: Sendable {
     func note(unarchived: [String]) { state.withLock { $0.unarchived = unarchived } }
     func takeUnarchived() -> [String] { state.withLock { exchange(&$0.unarchived, with: []) } }
 
-    /// - Parameter exit: how the run before ended.
-    /// - Returns: whether the last two runs crashed within five minutes of their start.
+    /// Records that Postgres is being started, and detects a crash loop.
+    ///
+    /// - Parameter exit: how the previous run of Postgres ended, or nil if that is unknown.
+    /// - Returns: whether each of the last two runs crashed within five minutes of its start.
     func noteStart(after exit: GuardState.Exit?) -> Bool {
         state.withLock { state in
             let length = state.lastStart.flatMap { start in exit.map { $0.at - start } }
@@ -78,8 +92,8 @@ final class Verified: Sendable {
         }
     }
 
-    /// Whether the text differs from the last one under this topic. Nil means that there is nothing to
-    /// report.
+    /// Records `text` as the last message for `topic`, and returns whether it differs from the previous
+    /// message. A nil `text` clears the topic and returns false.
     func isNews(_ topic: String, _ text: String?) -> Bool {
         state.withLock { state in
             defer { state.told[topic] = text }

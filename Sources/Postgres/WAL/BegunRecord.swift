@@ -1,24 +1,27 @@
 internal import Platform
 internal import Supervision
 
-/// A partial record at the end of the WAL, whose rest never came because the primary died while sending it.
+/// A partial record at the end of a standby's WAL. The rest of the record never arrived, because the primary
+/// failed while sending it.
 ///
-/// A standby that goes on to a new timeline asks for that rest there. The new primary has something else at
-/// that LSN, or nothing yet, so the standby would ask for ever. The partial record is therefore cut off
-/// first.
+/// A standby that switches to a new timeline requests the rest of the record on that timeline. The new
+/// primary has a different record at that LSN, or no WAL yet, so the standby would retry forever. The partial
+/// record must therefore be removed first.
 struct BegunRecord {
     private static let shortestRecord: UInt64 = 24
-    /// The header holds the record's length and, after the transaction ID, the LSN of the previous record
-    /// (access/xlogrecord.h).
+    /// The number of bytes of a record header that are inspected. They hold the record's length, the
+    /// transaction ID, and the LSN of the previous record (access/xlogrecord.h).
     private static let headBytes = 16
 
     private let path: String
     private let offset: UInt64
-    /// A lower bound for where the record would end.
+    /// A lower bound for the LSN at which the record would end if it were complete.
     private(set) var end: LSN?
 
-    /// - Parameter end: where the last whole record ends.
-    /// - Returns: nil when nothing was begun there.
+    /// Looks for the beginning of a record after `end` in the WAL files, and returns nil if no record begins
+    /// at that position.
+    ///
+    /// - Parameter end: the position where the last complete record ends.
     init?(at end: Position, in wal: WALDirectory, segmentBytes: UInt64) {
         let pages = WALPages(segmentBytes: segmentBytes)
         let start = pages.start(ofRecordAfter: end.lsn)
@@ -30,21 +33,23 @@ struct BegunRecord {
         guard let length = Self.number(path, at: offset, bytes: 4), length >= Self.shortestRecord else {
             return nil
         }
-        // A recycled segment holds old records, whereas a current record names its predecessor. If a page
-        // border cuts that field off, the two cannot be told apart, and a cut does no harm.
+        // A recycled segment still holds old records. A current record is recognized by its pointer to the
+        // previous record (`xl_prev`). If that field is not on the same page, the record is assumed to be
+        // current, because removing an old record does no harm.
         guard start.bytes % WALPages.pageBytes + UInt64(Self.headBytes) <= WALPages.pageBytes else {
             self.end = pages.end(ofRecordAt: start, length: Self.shortestRecord)
             return
         }
         guard let previous = Self.number(path, at: offset + 8, bytes: 8).map({ LSN($0) }), previous < end.lsn
         else { return nil }
-        // Where a timeline began, the record before lies in a file of an ancestor.
+        // At the start of a timeline, the previous record may be in the segment file of an ancestor timeline.
         let before = stride(from: Int(end.timeline), to: 0, by: -1).lazy.compactMap { timeline in
             let holder = file(previous, on: Timeline(timeline))
             return Self.number(holder, at: previous.bytes % segmentBytes, bytes: 4)
         }.first
         guard let before else { return nil }
-        // What follows the record of a switch begins with the next segment.
+        // If the previous record is a WAL switch, this record begins in the next segment, and not directly
+        // after the previous record.
         let isAfterSwitch =
             end.lsn.bytes % segmentBytes == 0
             && previous.bytes / segmentBytes + 1 == end.lsn.bytes / segmentBytes
@@ -52,7 +57,7 @@ struct BegunRecord {
         self.end = pages.end(ofRecordAt: start, length: length)
     }
 
-    /// Makes the WAL end before this record. Postgres must be stopped.
+    /// Sets the record's length to zero, so that the WAL ends before this record. Postgres must be stopped.
     func cut() throws(SystemError) {
         try Files.overwrite(path, at: offset, with: [0, 0, 0, 0])
     }

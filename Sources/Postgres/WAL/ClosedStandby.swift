@@ -1,12 +1,16 @@
 package import Platform
 package import Supervision
 
-/// A standby that refuses connections until it has received more WAL.
+/// Finds and remembers the end of the WAL of a standby that refuses connections until it has received more
+/// WAL.
 ///
-/// Started while a transaction with more than 64 subtransactions was under way, Postgres does not know which
-/// transactions to show, and waits for a record that tells (standby.c, STANDBY_SNAPSHOT_PENDING). With the
-/// gate closed none comes. The end of its WAL can be read all the same, because a fast stop leaves it in the
-/// control file. It is noted beside the data directory, and is true as long as the gate stays closed.
+/// If a standby starts during a transaction with more than 64 subtransactions, it does not know which
+/// transactions are visible, and waits for a WAL record with that information (standby.c,
+/// STANDBY_SNAPSHOT_PENDING). No such record arrives while the `Gate` is closed, because the walreceiver
+/// cannot connect.
+///
+/// The end of the WAL can still be found, because a fast shutdown writes it to the control file. The position
+/// is saved in the file `<data_directory>.end`, and stays correct for as long as the gate stays closed.
 package struct ClosedStandby {
     let instance: PostgresInstance
 
@@ -14,6 +18,7 @@ package struct ClosedStandby {
 
     private var marker: String { instance.dataDirectory + ".end" }
 
+    /// The saved end of the standby's WAL, or nil if no position is saved.
     var end: Position? {
         guard let text = try? Files.readText(marker, limit: 64) else { return nil }
         let words = text.split(whereSeparator: \.isWhitespace)
@@ -29,9 +34,11 @@ package struct ClosedStandby {
 
     package func forget() throws(SystemError) { if Files.exists(marker) { try Files.removeDurably(marker) } }
 
-    /// Reads where the WAL of a stopped standby ends.
+    /// Returns the position where the WAL of a stopped standby ends, which is the minimum recovery point in
+    /// its control file.
     ///
-    /// - Throws: also when there may be more to replay.
+    /// - Throws: an error if the position is not certain, for example because a complete record may follow
+    ///   it.
     package func read() throws -> Position {
         let control = try ControlData.read(instance)
         let end = control.minimumRecovery
@@ -43,12 +50,13 @@ package struct ClosedStandby {
             throw Self.unsure("the standby lacks WAL up to its minimum recovery point \(end)")
         }
         let size = control.segmentBytes
-        // No record begins there, or only an old one in a recycled segment.
+        // The position is certain if no record begins at `end`, or only an old record of a recycled segment.
         guard BegunRecord(at: end, in: wal, segmentBytes: size) != nil else { return end }
         func segment(_ number: UInt64) -> String {
             WALNames.segment(LSN(number * size), timeline: end.timeline, segmentBytes: size)
         }
-        // The record may go on in the files that follow.
+        // A record begins at `end`, and pg_waldump must confirm that it is incomplete. The record may
+        // continue in the following segments, so pg_waldump is given those too.
         let first = end.lsn.bytes / size
         var last = first
         while Files.exists("\(wal.path)/\(segment(last + 1))") { last += 1 }
@@ -69,14 +77,17 @@ package struct ClosedStandby {
 }
 
 extension WALDirectory {
-    /// Whether the last byte before `end` lies on a page that was written for that LSN, as its header shows.
-    /// WAL arrives in order, so everything before it is there too.
+    /// Whether this directory has the WAL up to `end`. The check is that the page with the last byte before
+    /// `end` has the expected address in its header. WAL arrives in order, so all earlier WAL was received
+    /// too.
     func holds(before end: Position, segmentBytes: UInt64) -> Bool {
         let page = LSN((end.lsn.bytes - 1) / WALPages.pageBytes * WALPages.pageBytes)
         let name = WALNames.segment(page, timeline: end.timeline, segmentBytes: segmentBytes)
-        // After a switch the rest of a segment is empty.
+        // After a WAL switch the rest of a segment has no page headers, so at a segment boundary only the
+        // file's existence is checked.
         if end.lsn.bytes % segmentBytes == 0 { return Files.exists("\(path)/\(name)") }
-        // xlp_pageaddr, after the magic number, the flags and the timeline.
+        // `xlp_pageaddr` is at offset 8 of the page header, after the magic number, the flags and the
+        // timeline.
         guard let address = try? Files.read("\(path)/\(name)", at: page.bytes % segmentBytes + 8, count: 8),
             address.count == 8
         else { return false }

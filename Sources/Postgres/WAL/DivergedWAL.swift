@@ -2,22 +2,24 @@ internal import Consensus
 internal import Platform
 internal import Supervision
 
-/// Keeps the WAL that a member wrote or received and that did not become part of the history. A rewind or a
-/// clone would destroy the only trace of it.
+/// Saves a copy of a member's diverged WAL for the operator. Diverged WAL is WAL that the member wrote or
+/// received after the fork, the point where its history separated from the cluster's. A rewind or a clone
+/// would destroy the only record of those writes.
 struct DivergedWAL {
     let instance: PostgresInstance
     let segmentBytes: UInt64
 
-    /// The limit of saved ranges. The oldest is removed first.
+    /// The maximum number of saved WAL ranges. When it is exceeded, the oldest range is removed.
     static let limitCount = 8
-    /// The disk space that must stay free.
+    /// The disk space, in bytes, that must stay free after the copy. With less space the WAL is not saved.
     private static let spareBytes: UInt64 = 512 << 20
 
     var directory: String { instance.divergedDirectory }
 
-    /// Copies the WAL past the fork, with a note of what it is. The same range is saved only once.
+    /// Copies the diverged WAL into a directory of its own, with a `NOTE` file that describes it. The same
+    /// range is saved only once.
     ///
-    /// - Returns: what was done, as a message for the operator.
+    /// - Returns: a message that tells the operator where the WAL was saved, or why it was not saved.
     func save(_ divergence: Divergence, of member: MemberID) throws -> String {
         let names = try segments(of: divergence)
         guard !names.isEmpty else {
@@ -57,8 +59,8 @@ struct DivergedWAL {
         return "\(bytes.byteSize) of diverged WAL are kept in \(target)"
     }
 
-    /// Whether the WAL was read to its end, and has only checkpoints, pruning and the agent's test writes:
-    /// what an idle primary leaves that is shut down after its standbys.
+    /// Whether pg_waldump can read all of the diverged WAL, and finds only checkpoints, pruning and the
+    /// agent's test writes in it. An idle primary leaves such WAL if it is shut down after its standbys.
     private func changesNoData(_ divergence: Divergence, in names: [String]) -> Bool {
         guard divergence.fork.timeline == divergence.end.timeline, names.count <= 3, let first = names.first,
             let last = names.last
@@ -87,7 +89,7 @@ struct DivergedWAL {
         return isHarmless && error == ""
     }
 
-    /// The files that hold WAL from the fork to the end, in order.
+    /// Returns the names of the local segment files that hold the diverged WAL, in WAL order.
     private func segments(of divergence: Divergence) throws -> [String] {
         let first = divergence.fork.lsn.bytes / segmentBytes
         let last = (max(divergence.end.lsn.bytes, 1) - 1) / segmentBytes
@@ -131,7 +133,8 @@ struct DivergedWAL {
             """
     }
 
-    /// A clock that was set back makes the newest range look old.
+    /// Removes the oldest saved ranges until at most `limitCount` remain. The range named `newest` is never
+    /// removed, because it would look old if the system clock had been set back.
     private func removeOldest(besides newest: String) throws {
         var kept = try Files.list(directory).filter { $0 != newest }.compactMap { name in
             Files.stamp("\(directory)/\(name)").map { (name, $0.seconds, $0.nanoseconds) }

@@ -3,12 +3,14 @@ internal import Platform
 package import Supervision
 internal import Synchronization
 
-/// The gate through which WAL comes in (protocol: Freeze).
+/// Controls whether the walreceiver of the local standby can connect to an upstream server (protocol:
+/// Freeze). The gate is open if the walreceiver can connect, and closed if it cannot.
 ///
-/// Postgres always connects upstream by the name of a libpq service, and libpq reads the service's file anew
-/// at each connect. Without the file no walreceiver can connect, whatever the startup process still believes.
+/// `primary_conninfo` only names a libpq service, and libpq reads the service file again for each connection.
+/// Without that file no walreceiver can connect, even if the startup process has not reloaded its settings.
 ///
-/// Closing is flushed. Opening is not: clients wait for it, and where it is lost the gate is closed.
+/// Closing the gate is flushed to disk. Opening is not flushed, because clients are waiting for it, and
+/// because an opening that is lost in a crash leaves the gate safely closed.
 package struct Gate {
     static let service = "matriarch_upstream"
 
@@ -17,18 +19,20 @@ package struct Gate {
     package init(instance: PostgresInstance) { self.instance = instance }
 
     package var serviceFile: String { instance.runtimeDirectory + "/upstream.conf" }
-    /// The managed settings include this file.
+    /// The path of the settings file that holds `primary_conninfo` and `primary_slot_name`. The agent's main
+    /// settings file includes this file.
     package var settingsFile: String { instance.data("matriarch_upstream.conf") }
 
     package var environment: [String: String] { ["PGSERVICEFILE": serviceFile] }
 
     var hasService: Bool { Files.exists(serviceFile) }
 
-    /// From here on nothing new can connect; what is connected must be ended besides, and the settings say so
-    /// too once `closeSettings` is done.
+    /// Removes the service file, so that no new walreceiver can connect. To stop replication completely, the
+    /// caller must also terminate a connected walreceiver and call `closeSettings`.
     func shut() throws(SystemError) { try Files.removeDurably(serviceFile) }
 
-    /// Spares Postgres the attempts to connect.
+    /// Empties `primary_conninfo` and `primary_slot_name`, so that Postgres stops trying to connect after its
+    /// next reload.
     func closeSettings() throws(SystemError) {
         guard Files.isDirectory(instance.dataDirectory) else { return }
         try write(conninfo: "", slot: "")
@@ -39,7 +43,10 @@ package struct Gate {
         try closeSettings()
     }
 
-    /// - Parameter isSparse: new segments are not filled with zeros first, until `fillSegments`.
+    /// Writes the service file and the settings with which the walreceiver connects to `upstream`. The caller
+    /// must make Postgres reload its settings.
+    ///
+    /// - Parameter isSparse: whether to turn `wal_init_zero` off, until `fillSegments` is called.
     package func open(to upstream: Upstream, isSparse: Bool) throws {
         let timeout =
             try DefaultSettings(instance: instance).streamTimeout
@@ -50,7 +57,8 @@ package struct Gate {
             "gssencmode=disable", "keepalives_idle=5", "keepalives_interval=2", "keepalives_count=3",
             "options=-cidle_session_timeout=0" + (timeout.map { " -cwal_sender_timeout=\($0)" } ?? ""),
         ]
-        // The walreceiver has no connect_timeout, and TCP asks ever more rarely during an outage.
+        // `tcp_user_timeout` limits a connection attempt. The walreceiver has no `connect_timeout`, and
+        // during an outage TCP retransmits at ever longer intervals, which would delay the reconnection.
         if let timeout, timeout.hasSuffix("ms"), let milliseconds = Int32(timeout.dropLast(2)) {
             lines.append("tcp_user_timeout=\(milliseconds)")
         }
@@ -62,7 +70,7 @@ package struct Gate {
                 "the connection parameter \(key) for the upstream server contains a line break")
         }
         try ClientTLS(instance).install(for: upstream)
-        // From now on the WAL may grow.
+        // The saved end of the WAL is discarded, because the standby may receive more WAL from now on.
         try ClosedStandby(instance: instance).forget()
         try Files.replace(serviceFile, lines.joined(separator: "\n") + "\n")
         try write(conninfo: Self.conninfo, slot: upstream.slot, isSparse: isSparse)
@@ -72,8 +80,10 @@ package struct Gate {
         parameters.map { "\($0)=\($1)" }.sorted()
     }
 
-    /// Gives the service the addresses that the upstream's name has now. The file is read and written through
-    /// one descriptor, so a gate that is shut or moved meanwhile stays so.
+    /// Updates `hostaddr` in the service file to the addresses that the upstream's host name resolves to now.
+    ///
+    /// The file is read and written through one file descriptor. So if another thread removes or replaces the
+    /// file in the meantime, this method cannot undo that change.
     func followAddresses() throws(SystemError) {
         let file = Glibc.open(serviceFile, O_RDWR | O_CLOEXEC)
         if file < 0, errno == ENOENT { return }
@@ -91,7 +101,8 @@ package struct Gate {
         let bytes = Array(lines.joined(separator: "\n").utf8)
         let padding = repeatElement(UInt8(ascii: "\n"), count: max(1, text.utf8.count - bytes.count))
         try Files.overwrite(path, at: 0, with: bytes + padding)
-        // A former address may be another member's by now.
+        // If an address was dropped, the walreceiver is terminated, because that address may belong to
+        // another member by now.
         let sets = [old, new].map { Set($0.split { $0 == "=" || $0 == "," }) }
         guard !sets[0].isSubset(of: sets[1]) else { return }
         for receiver in try Postmaster.find(instance)?.walReceivers() ?? [] {
@@ -99,8 +110,9 @@ package struct Gate {
         }
     }
 
-    /// The text of a service file without what needs no new connection: the password, the timeout, and how
-    /// the source is verified.
+    /// Returns the text of a service file without the parameters whose change needs no new connection, such
+    /// as the password, the server options and the TLS verification. If the result differs for two files, the
+    /// walreceiver must reconnect.
     static func identity(of serviceText: String) -> String {
         let passing = ["hostaddr=", "password=", "options=", "ssl", "channel_binding="]
         let lines = serviceText.split(separator: "\n").filter { line in
@@ -109,16 +121,18 @@ package struct Gate {
         return lines.joined(separator: "\n") + "\n\(ClientTLS.Kind(of: serviceText))"
     }
 
-    /// Restores the user's own `wal_init_zero` while the gate is open.
+    /// Removes the override `wal_init_zero = off` that `open` has set, so that the user's own value applies
+    /// again. The gate stays open.
     func fillSegments(from upstream: Upstream) throws(SystemError) {
         try write(conninfo: Self.conninfo, slot: upstream.slot)
     }
 
-    /// The database is for Postgres 17, whose own copying of slots asks for one here.
+    /// The value of `primary_conninfo` while the gate is open. It includes `dbname`, because the slot
+    /// synchronization of Postgres 17 requires a database name in this setting.
     private static let conninfo = "service=\(service) dbname=postgres"
 
-    /// The file always has this size and is overwritten in place, so a power cut leaves the old or the new
-    /// content.
+    /// The size in bytes to which the settings file is padded, which is one disk sector. The file is
+    /// overwritten in place, so a power failure leaves either the old or the new content.
     private static let sectorBytes = 512
 
     private func write(conninfo: String, slot: String, isSparse: Bool = false) throws(SystemError) {
@@ -143,26 +157,31 @@ package struct Gate {
         Array(text.utf8) + repeatElement(UInt8(ascii: " "), count: max(0, sectorBytes - text.utf8.count))
     }
 
-    // MARK: the poller's settings
+    // MARK: temporary settings, which `PostgresPoller` and operations change
 
-    /// Counts what operations do to the gate. Its lock keeps the poller from writing between them.
+    /// The number of times that an operation has rewritten the settings file, for example to open or close
+    /// the gate. The mutex also keeps the thread of `PostgresPoller` from writing the file at the same time
+    /// as an operation.
     private static let moves = Mutex(0)
     private static let retryKey = "wal_retrieve_retry_interval"
     private static let fillKey = "wal_init_zero"
 
-    /// Nil while an operation writes the file.
+    /// The number of times that an operation has rewritten the settings file, or nil while another thread is
+    /// writing the file.
     static var moveCount: Int? { moves.withLockIfAvailable { $0 } }
 
-    /// Sets the time between Postgres' attempts to get WAL, unless the gate was moved since that count. Each
-    /// move undoes it.
+    /// Sets `wal_retrieve_retry_interval`, unless an operation has rewritten the settings file since
+    /// `moveCount` was `count`. Each such rewrite resets the interval.
     ///
-    /// - Parameter seconds: nil for the managed value.
-    /// - Returns: whether Postgres must reload its settings; nil when the gate was moved.
+    /// - Parameter seconds: the interval, or nil to return to the agent's normal value.
+    /// - Returns: whether Postgres must reload its settings. The result is nil if nothing was written because
+    ///   an operation has rewritten the file or is writing it.
     func retry(every seconds: Int?, since count: Int) throws -> Bool? {
         try set(Self.retryKey, to: seconds.map { "'\($0)s'" }, since: count)
     }
 
-    /// Likewise sets whether new segments are not filled with zeros first.
+    /// Turns `wal_init_zero` off if `isSparse` is true, and otherwise removes that override. `count` and the
+    /// result have the same meaning as in `retry(every:since:)`.
     func leaveSparse(_ isSparse: Bool, since count: Int) throws -> Bool? {
         try set(Self.fillKey, to: isSparse ? "off" : nil, since: count)
     }
@@ -173,6 +192,8 @@ package struct Gate {
         } ?? nil
     }
 
+    /// Resets `wal_retrieve_retry_interval` to the agent's normal, short value.
+    ///
     /// - Returns: whether Postgres must reload its settings.
     func retryQuickly() throws -> Bool {
         try Self.moves.withLock { moves in
@@ -181,7 +202,8 @@ package struct Gate {
         }
     }
 
-    /// For a Postgres that is being stopped, until `close`. Readers of WAL report every 10 s by default.
+    /// Sets `wal_sender_timeout` to 12 s for a Postgres that is shutting down, until `close` is called. A
+    /// healthy replication client stays connected, because it reports its status every 10 s by default.
     ///
     /// - Returns: whether the walsenders must reload their settings.
     func shortenSenderTimeout() throws -> Bool {

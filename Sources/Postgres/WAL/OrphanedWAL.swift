@@ -1,27 +1,30 @@
 internal import Glibc
 internal import Platform
 
-/// WAL in `wal_directory` that the data directory does not lead to. Its own data directory may be lost, or
-/// may have been moved to a place that nobody here knows, so the agent never removes it.
+/// Sets aside WAL in `wal_directory` that the `pg_wal` of the current data directory does not link to. The
+/// data directory that this WAL belongs to may be lost, or may have been moved to an unknown place, so the
+/// agent never removes the WAL.
 struct OrphanedWAL {
     private let path: String
     private let instance: PostgresInstance
 
     static let keptName = "matriarch.kept"
-    /// How many levels below the data directory's parent a moved one is looked for.
+    /// The number of directory levels below the data directory's parent that are searched for a moved data
+    /// directory.
     private static let searchDepth = 3
 
     init(in path: String, of instance: PostgresInstance) { (self.path, self.instance) = (path, instance) }
 
     private var partial: String { "\(path)/\(Self.keptName)-unfinished" }
 
-    /// Moves it into a directory of its own, and lets the data directories that need it follow. An
-    /// interrupted call is continued by the next.
+    /// Moves the orphaned WAL into a subdirectory of its own, and updates the `pg_wal` links of the data
+    /// directories that use the WAL. If a call is interrupted, the next call completes the move.
     ///
-    /// - Returns: what was done, for the operator; nil when there is no such WAL.
+    /// - Returns: a message that tells the operator what was done, or nil if there is no orphaned WAL.
     func setAside() throws -> String? {
         let users = users(below: Files.directory(of: instance.dataDirectory), depth: Self.searchDepth)
-        // A clone or a move that did not end has left copies.
+        // If the staging directory exists and no data directory links to the WAL, the files are only copies
+        // from an interrupted clone or WAL move. They need not be kept.
         let isLeftover = users.isEmpty && Files.exists("\(path)/\(WALStorage.stagingName)")
         guard try Files.exists(partial) || !isLeftover && WALStorage.holdsWAL(path) else { return nil }
         let kept = Files.unusedName("\(path)/\(Self.keptName)")
@@ -37,7 +40,8 @@ struct OrphanedWAL {
         return "the WAL in \(path) was moved to \(kept). It belongs to \(owner)"
     }
 
-    /// The data directories whose `pg_wal` leads to this WAL. What this user can't read is passed over.
+    /// Returns the data directories below `directory` whose `pg_wal` is a link to the orphaned WAL.
+    /// Directories that the agent's user can't read are skipped.
     private func users(below directory: String, depth: Int) -> [String] {
         if Files.exists(directory + "/PG_VERSION") {
             let link = directory + "/pg_wal"

@@ -2,22 +2,26 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// Takes the removal of recycled segments out of a promotion (docs/internals/failover.md: Promotion).
+/// Removes a standby's recycled WAL segments just before its promotion. Postgres would otherwise remove them
+/// during the promotion, while clients wait (docs/internals/failover.md: Promotion).
 struct RecycledSegments {
     let wal: WALDirectory
 
-    /// Postgres reuses up to ten for the new timeline, and the WAL may reach into the one before them.
+    /// The number of segments after the end of the WAL that are kept. Postgres reuses up to ten segments for
+    /// the new timeline, and the WAL may extend into one more segment before those ten.
     private static let reused: UInt64 = 11
-    /// By then the clients that were held have logged in.
+    /// How long freeing the disk blocks of the removed segments is postponed. By then, the clients that
+    /// waited for the promotion have logged in.
     private static let freeingDelay = Duration.seconds(3)
 
-    /// Unlinks those beyond the WAL of a frozen standby. Their blocks are freed later, on another thread.
+    /// Unlinks the recycled segments beyond `end`, the end of the WAL of a standby that has stopped receiving
+    /// WAL. Their disk blocks are freed later, on another thread.
     func discard(after end: Position) throws {
         let names = try Files.list(wal.path).filter { WALNames.timeline(ofSegment: $0) == end.timeline }
         guard names.count > Self.reused, let last = names.max(),
             let size = Files.size(of: "\(wal.path)/\(last)"),
             size.nonzeroBitCount == 1, size <= 1 << 30,
-            // A disk that is nearly full needs the blocks at once.
+            // If the disk is nearly full, the removal is left to Postgres, which frees the blocks at once.
             try SparseSegments.fit(in: wal)
         else { return }
         var mappings: [UInt] = []
@@ -26,7 +30,7 @@ struct RecycledSegments {
             let path = "\(wal.path)/\(name)"
             guard let number = WALNames.segment(name, segmentBytes: size)?.number,
                 number > end.lsn.bytes / size + Self.reused, Files.size(of: path) == size,
-                // xlp_pageaddr: a recycled segment has a former address.
+                // A recycled segment still has its old, lower LSN in `xlp_pageaddr` of its first page.
                 UInt64(littleEndianBytes: try Files.read(path, at: 8, count: 8)) < end.lsn.bytes
             else { continue }
             mappings.append(try Self.map(path))
@@ -34,14 +38,17 @@ struct RecycledSegments {
         }
     }
 
-    /// A mapping keeps a file's blocks as a descriptor would, and thousands of them meet no limit.
+    /// Maps the file into memory, and returns the address of the mapping. Like an open file descriptor, a
+    /// mapping keeps the blocks of an unlinked file allocated, but thousands of mappings do not exhaust the
+    /// limit on open files.
     private static func map(_ path: String) throws(SystemError) -> UInt {
         let file = open(path, O_RDONLY | O_CLOEXEC)
         guard file >= 0 else { throw SystemError(call: "open", code: errno, detail: path) }
         defer { close(file) }
         let address = mmap(nil, 1, PROT_NONE, MAP_SHARED, file, 0)
         guard address != MAP_FAILED else { throw SystemError(call: "mmap", code: errno, detail: path) }
-        // A child that held the last one would free the blocks while the agent waits for its start.
+        // Child processes must not inherit the mapping. A child that held the last reference to the file
+        // would free its blocks while the agent is waiting for that child to start.
         madvise(address, 1, MADV_DONTFORK)
         return UInt(bitPattern: address)
     }

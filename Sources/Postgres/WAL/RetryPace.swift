@@ -2,24 +2,28 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// Slows a standby's attempts to get WAL while they keep failing, since Postgres logs each of them
-/// (docs/internals/wal.md: The gate).
+/// Raises a standby's `wal_retrieve_retry_interval` while its attempts to get WAL keep failing, because
+/// Postgres logs each attempt (docs/internals/wal.md: The gate).
 struct RetryPace {
-    /// After so long without WAL, so many seconds between two attempts.
+    /// The backoff schedule. When the standby has received no WAL for the time `after`, the retry interval
+    /// becomes `seconds`.
     private static let steps: [(after: Duration, seconds: Int)] = [(.seconds(3), 1), (.seconds(30), 5)]
-    /// A stream that the upstream ends at once can be seen for a moment.
+    /// How long the standby must stop waiting for WAL before the backoff is reset. A poll can see a stream
+    /// for a moment even if the upstream closes that stream at once.
     private static let leastStream = Duration.milliseconds(500)
 
     private let instance: PostgresInstance
     private var moves: Int?
     private var failingSince: Instant?
     private var soundSince: Instant?
-    /// What the file holds, where that is known. The inner nil is the managed value.
+    /// The retry interval, in seconds, that the settings file holds. The outer nil means that the value is
+    /// unknown, and the inner nil means that the agent's normal value applies.
     private var written: Int??
     private var warning = ThrottledWarning()
 
     init(_ instance: PostgresInstance) { self.instance = instance }
 
+    /// Adjusts the retry interval according to a new status report of Postgres.
     mutating func follow(_ report: PostgresReport) {
         guard [.primary, .standby, .starting].contains(report.state), let count = Gate.moveCount else {
             return

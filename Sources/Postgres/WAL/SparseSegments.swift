@@ -4,26 +4,32 @@ internal import Supervision
 
 /// Turns a standby's `wal_init_zero` off during a switchover (docs/internals/switchover.md: Stopping).
 ///
-/// The primary's shutdown waits until the standbys have flushed its last record, for which a standby without
-/// recycled segments must create one.
+/// The primary's shutdown waits until the standbys have flushed its last record. A standby that has no
+/// recycled segment must create a segment for that record, which is faster without filling the segment with
+/// zeros.
 struct SparseSegments {
-    /// A disk that runs full inside a sparse segment ends Postgres, and not just its walreceiver.
+    /// The free disk space, in bytes, that is required to turn `wal_init_zero` off. If the disk becomes full
+    /// during a write to a sparse segment, all of Postgres stops, and not only the walreceiver.
     private static let ampleBytes: UInt64 = 256 << 20
 
     private let instance: PostgresInstance
-    /// The gate's count of moves when the setting was turned off. A later move has undone that.
+    /// The value of `Gate.moveCount` when `wal_init_zero` was turned off, or nil if the override is not set.
+    /// A different count means that an operation has rewritten the settings file since, and so has removed
+    /// the override.
     private var turnedOffAt: Int?
     private var warning = ThrottledWarning()
 
     init(_ instance: PostgresInstance) { self.instance = instance }
 
+    /// Whether the disk of `wal` has enough free space to use sparse segments safely.
     static func fit(in wal: WALDirectory) throws -> Bool { try Files.freeBytes(at: wal.path) >= ampleBytes }
 
     mutating func follow(_ report: PostgresReport, expectsSwitchover: Bool) {
         guard expectsSwitchover || turnedOffAt != nil, let count = Gate.moveCount else { return }
         if count != turnedOffAt { turnedOffAt = nil }
         do {
-            // The end of the stream needs no reload: the freeze that follows moves the gate.
+            // The override is not removed when streaming stops, which saves a reload. The next step of the
+            // switchover (the freeze) rewrites the settings file anyway.
             let wal = WALDirectory(instance.dataDirectory)
             let isWanted =
                 try expectsSwitchover && (turnedOffAt != nil || report.streaming && Self.fit(in: wal))

@@ -2,12 +2,15 @@ internal import Consensus
 internal import Platform
 internal import Supervision
 
-/// WAL that a stopped standby has received and not replayed (docs/internals/rejoin.md: Delayed standbys).
+/// Removes diverged WAL that a stopped standby has received but not yet replayed, so that a delayed standby
+/// needs no rewind after a failover (docs/internals/rejoin.md: Delayed standbys).
 struct UnreplayedWAL {
     let context: OperationContext
     let control: ControlData
 
-    /// Saves and removes what lies past a fork of the history, unless replay has passed that fork.
+    /// Saves and then removes the local WAL beyond each of `forks`, the positions at which the cluster's
+    /// history left a timeline. Nothing is removed if replay has already passed the fork of the standby's
+    /// current timeline.
     func cut(past forks: [Position]) throws {
         guard control.wasRecovering, let own = forks.first(where: { $0.timeline == control.timeline }),
             control.position.lsn <= own.lsn
@@ -23,7 +26,8 @@ struct UnreplayedWAL {
         guard BegunRecord(at: fork, in: wal, segmentBytes: size) != nil else { return }
         let first = fork.lsn.bytes / size
         var last = first
-        // A recycled segment has the name of a later one.
+        // The page header of each following segment is checked, because a recycled segment has the name of a
+        // later segment but holds only old WAL.
         while wal.holds(
             before: Position(timeline: fork.timeline, lsn: LSN((last + 1) * size + 1)), segmentBytes: size)
         {
@@ -32,7 +36,8 @@ struct UnreplayedWAL {
         let end = Position(timeline: fork.timeline, lsn: LSN((last + 1) * size))
         let store = DivergedWAL(instance: context.instance, segmentBytes: size)
         context.note(try store.save(Divergence(fork: fork, end: end), of: MemberID("this delayed standby")))
-        // The fork's segment comes last, so that an interrupted cut is found again.
+        // The segment that contains the fork is changed last, so that after an interruption the next call
+        // still finds WAL beyond the fork and finishes the removal.
         for number in (first...last).dropFirst().reversed() { try Files.removeDurably(path(number)) }
         let offset = fork.lsn.bytes % size
         if offset == 0 { return try Files.removeDurably(path(first)) }

@@ -1,7 +1,7 @@
 package import Platform
 package import Supervision
 
-/// How Postgres names what lies in pg_wal.
+/// Builds and parses the names of the WAL segments and timeline history files in `pg_wal`.
 package enum WALNames {
     package static func history(_ timeline: Timeline) -> String { hexadecimal(timeline) + ".history" }
 
@@ -21,7 +21,8 @@ package enum WALNames {
         name.utf8.count == 24 ? Timeline(name.prefix(8), radix: 16) : nil
     }
 
-    /// Parses a segment's name; nil for every other name.
+    /// Returns the timeline and the segment number in a WAL segment's file name, or nil if `name` is not the
+    /// name of a segment.
     package static func segment(_ name: String, segmentBytes: UInt64) -> (timeline: Timeline, number: UInt64)?
     {
         guard let timeline = timeline(ofSegment: name),
@@ -37,8 +38,11 @@ package enum WALNames {
     }
 }
 
-/// A timeline's ancestors and where each of them was left.
+/// The content of a timeline history file: the timeline's ancestors, and the LSN at which each ancestor
+/// ended.
 package struct TimelineHistory: Hashable {
+    /// One line of a history file: an ancestor timeline, and the LSN (`left`) at which the next timeline
+    /// branched off from it.
     package struct Branch: Hashable {
         package var timeline: Timeline
         package var left: LSN
@@ -46,7 +50,8 @@ package struct TimelineHistory: Hashable {
         package init(timeline: Timeline, left: LSN) { (self.timeline, self.left) = (timeline, left) }
     }
 
-    /// The branches, oldest first. A placeholder has none.
+    /// The ancestor timelines, oldest first. The array is empty for a placeholder file, which only marks a
+    /// timeline number as used.
     package var branches: [Branch]
 
     package init(parsing text: String) {
@@ -59,18 +64,23 @@ package struct TimelineHistory: Hashable {
         }
     }
 
-    /// Where this timeline begins.
+    /// The LSN at which the timeline of this history file begins, or nil if the history has no ancestors.
     package var start: LSN? { branches.last?.left }
 
-    /// The timeline whose file holds segment `number`. Of the timelines that share it that is the newest,
-    /// which begins with a copy of what its parent has there.
+    /// Returns the timeline whose segment file must be read for segment `number`. If several timelines share
+    /// the segment, the result is the newest of them, because its file begins with a copy of the parent's
+    /// WAL.
+    ///
+    /// - Parameter newest: the timeline that this history belongs to.
     package func timeline(of number: UInt64, segmentBytes: UInt64, newest: Timeline) -> Timeline {
         branches.first { $0.left.bytes / segmentBytes > number }?.timeline ?? newest
     }
 
     package func left(_ timeline: Timeline) -> LSN? { branches.first { $0.timeline == timeline }?.left }
 
-    /// - Parameter own: the timeline whose history this is.
+    /// Returns the timeline switches in this history, oldest first.
+    ///
+    /// - Parameter own: the timeline that this history belongs to.
     func forks(leadingTo own: Timeline) -> [TimelineFork] {
         zip(branches, branches.dropFirst().map(\.timeline) + [own]).map {
             TimelineFork(parent: $0.timeline, child: $1, lsn: $0.left)
@@ -78,7 +88,8 @@ package struct TimelineHistory: Hashable {
     }
 }
 
-/// The directory pg_wal, as far as timelines are concerned (docs/internals/wal.md).
+/// Reads and changes the timeline history files in `pg_wal`, which determine the timeline that Postgres
+/// follows or is promoted to (docs/internals/wal.md).
 package struct WALDirectory {
     package let path: String
 
@@ -88,30 +99,34 @@ package struct WALDirectory {
         try Files.list(path).contains { WALNames.timeline(ofSegment: $0) == timeline }
     }
 
-    /// The history of the newest timeline of which the data has WAL. A standby may not have replayed it yet.
+    /// Returns the timeline switches that lead to the newest timeline of which this directory has WAL. On a
+    /// standby, that timeline may be newer than the one that replay has reached.
     func forks(after control: ControlData) throws -> [TimelineFork] {
         let later = control.wasRecovering ? try historyTimelines().filter { $0 > control.timeline } : []
         let own = try later.last(where: hasSegment) ?? control.timeline
         return history(own)?.forks(leadingTo: own) ?? []
     }
 
-    /// The text that makes Postgres pass over a number.
+    /// The content of a placeholder history file. Such a file makes Postgres skip its timeline number at a
+    /// promotion.
     static let placeholder = "# burnt: this timeline is never to be followed\n"
 
     func historyTimelines() throws(SystemError) -> [Timeline] {
         try Files.list(path).compactMap(WALNames.timeline(ofHistory:)).sorted()
     }
 
-    /// Nil when there is no such file.
+    /// Returns the parsed history file of `timeline`, or nil if the file is missing or unreadable.
     package func history(_ timeline: Timeline) -> TimelineHistory? {
         guard let text = try? Files.readText("\(path)/\(WALNames.history(timeline))") else { return nil }
         return TimelineHistory(parsing: text)
     }
 
-    /// The timeline on which the WAL ends at `end`: the newest one whose history is here, which has begun by
-    /// then, and of which there is WAL at that LSN.
+    /// Returns the timeline of the local WAL that ends at the LSN `end`. This is the newest timeline that has
+    /// a local history file, begins at or before `end`, and has a segment file for that LSN. If no timeline
+    /// after `least` qualifies, the result is `least`.
     ///
-    /// A timeline counts only from where it begins: before that the same bytes are its parent's.
+    /// A timeline counts only from the LSN where it begins, because the earlier bytes of its first segment
+    /// belong to its parent.
     ///
     /// - Parameter histories: the result of `historyTimelines`, if the caller has it already.
     package func timeline(
@@ -133,12 +148,14 @@ package struct WALDirectory {
         return unwanted
     }
 
-    /// Removes the history files that would lead a start astray: Postgres follows the newest one that it
-    /// finds.
+    /// Removes the history files that would make a starting standby follow the wrong timeline. Postgres
+    /// follows the newest timeline whose history file it finds.
     ///
-    /// - Parameter limit: the newest timeline that may be followed; nil while the cluster's history is
+    /// - Parameter limit: the newest timeline that may be followed, or nil while the cluster's history is
     ///   unknown.
-    /// - Parameter history: the timelines that may be followed at all; nil likewise.
+    /// - Parameter history: all timelines that may be followed, or nil while the cluster's history is
+    ///   unknown.
+    /// - Returns: the timelines whose history files were removed or replaced with placeholders.
     package func sanitize(
         for control: ControlData, limit: Timeline?, history known: [Timeline]? = nil
     ) throws(SystemError) -> [Timeline] {
@@ -146,23 +163,27 @@ package struct WALDirectory {
         let allowed = try historyTimelines().filter {
             $0 > own && $0 <= limit ?? .max && known?.contains($0) ?? true
         }
-        // A former primary first replays its own WAL to the end, because what it wrote past a fork must show.
+        // A former primary keeps no newer history file. It must first replay its own WAL to the end, so that
+        // the agent detects any WAL that has diverged from the cluster's history.
         let newest = control.wasRecovering ? newestThatGoesOn(from: control, among: allowed) ?? own : own
         let strangers = try removeHistories { timeline in
             timeline > newest
                 || (timeline > own && known?.contains(timeline) == false && history(timeline)?.start != nil)
         }
-        // Postgres looks for the next history file in an unbroken sequence, so those in between stay as
-        // placeholders.
+        // Postgres stops searching at the first missing history file. So each removed file below `newest` is
+        // replaced with a placeholder.
         for timeline in strangers where timeline < newest {
             try Files.replaceDurably("\(path)/\(WALNames.history(timeline))", Array(Self.placeholder.utf8))
         }
         return strangers
     }
 
-    /// The last of `candidates` that continues the local WAL with nothing missing on the way.
+    /// Returns the newest timeline in `candidates` that the local data can follow. Its history must leave the
+    /// local timeline at or after the position in `control`, and must pass `holdsParent` at every timeline
+    /// switch.
     private func newestThatGoesOn(from control: ControlData, among candidates: [Timeline]) -> Timeline? {
-        // Timelines share their past, and a verdict may take the reading of two segments.
+        // The results are cached, because the candidates share timeline switches, and checking one switch may
+        // read two whole segments.
         var verdicts: [TimelineFork: Bool] = [:]
         return candidates.last { candidate in
             guard let history = history(candidate), let left = history.left(control.timeline),
@@ -176,11 +197,13 @@ package struct WALDirectory {
         }
     }
 
-    /// Whether the segment in which a branch begins holds no less of the parent than the parent's own.
+    /// Whether the new timeline's first segment has the same content as the parent timeline's file, up to the
+    /// LSN of `fork`. The result is also true if one of the two files is missing.
     ///
-    /// A walreceiver fills the first segment of a new timeline from the segment's beginning, though the
-    /// branch begins further on. Cut early and restarted, Postgres reads the newer file, misses what the
-    /// older one holds, and either refuses to start or takes the WAL to end before what was acknowledged.
+    /// A walreceiver fills the first segment of a new timeline from the beginning of the segment, although
+    /// the timeline begins later. If streaming stops early and Postgres restarts, Postgres reads the
+    /// incomplete newer file and misses WAL that the older file holds. It then either refuses to start, or
+    /// ends its WAL before commits that it has acknowledged.
     private func holdsParent(at fork: TimelineFork, segmentBytes: UInt64) -> Bool {
         func file(_ timeline: Timeline) -> String {
             path + "/" + WALNames.segment(fork.lsn, timeline: timeline, segmentBytes: segmentBytes)
@@ -200,8 +223,9 @@ package struct WALDirectory {
         }
     }
 
-    /// Makes Postgres choose exactly `timeline` at its next promotion: it takes the number after the last one
-    /// in an unbroken row of history files.
+    /// Makes Postgres choose exactly `timeline` at its next promotion. Postgres takes the first number after
+    /// `current` that has no history file. So this method writes a placeholder file for each missing number
+    /// in between, and removes the files from `timeline` on.
     func reserve(_ timeline: Timeline, from current: Timeline) throws(SystemError) {
         _ = try removeHistories { $0 >= timeline }
         guard current < timeline else { return }
@@ -211,7 +235,8 @@ package struct WALDirectory {
         guard let first = missing.first else { return }
         try Files.replaceDurably(first, Array(Self.placeholder.utf8))
         guard missing.count > 1 else { return }
-        // The promotion of a site skips dozens of numbers while clients wait, and links need only one sync.
+        // The other placeholders are hard links, which need only one sync. The promotion of a standby cluster
+        // skips dozens of timeline numbers while clients wait.
         for file in missing.dropFirst() { try Files.link(first, to: file) }
         try Files.syncDirectory(path)
     }

@@ -1,13 +1,17 @@
 internal import Glibc
 package import Platform
 
+/// Runs pg_waldump from the Postgres installation of this instance.
 extension PostgresInstance {
-    /// Has pg_waldump print records, with times in UTC. It fails wherever the WAL ends, so only its error
-    /// says why.
+    /// Runs pg_waldump and passes each line of its output to `take`. Times are printed in UTC.
     ///
-    /// - Parameter arguments: they should name the first and the last segment. Otherwise it takes the size of
-    ///   a segment from any file, and gives up when that one was made in advance and is empty.
-    /// - Returns: its error; nil when it was stopped.
+    /// pg_waldump exits with an error even at the normal end of the WAL, so only its error message shows why
+    /// it stopped.
+    ///
+    /// - Parameter arguments: the arguments of pg_waldump, which should name the first and the last segment.
+    ///   Otherwise pg_waldump reads the segment size from an arbitrary file, and fails if that file is an
+    ///   empty, preallocated segment.
+    /// - Returns: the standard error of pg_waldump, or nil if the deadline or `isWanted` stopped the program.
     @discardableResult
     package func dumpWAL(
         _ arguments: [String], until deadline: Deadline = .never, isWanted: () -> Bool = { true },

@@ -2,11 +2,12 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// Finds the end of the WAL in the files, without replay (docs/internals/replay.md: The end of WAL in files).
+/// Finds the end of the WAL by reading the segment files, without waiting for replay
+/// (docs/internals/replay.md: The end of WAL in files).
 ///
-/// The result may be too high, and is never lower than the end of a complete record that was flushed. So an
-/// error is thrown, and never taken for the end. The layout is that of access/xlog_internal.h and
-/// access/xlogrecord.h.
+/// The result is an upper bound: it may be too high, but is never below the end of a complete record that was
+/// flushed. To keep that guarantee, a read error is thrown, and is never treated as the end of the WAL. The
+/// page and record layouts are defined in Postgres's access/xlog_internal.h and access/xlogrecord.h.
 struct WALEnd {
     let wal: WALDirectory
     let timeline: Timeline
@@ -15,13 +16,15 @@ struct WALEnd {
     private static let pageBytes = WALPages.pageBytes
     private static let recordHeaderBytes: UInt64 = 24
 
-    /// - Returns: nil when there is WAL of a later timeline or none of this one, or pages of another size.
+    /// Returns the position where the WAL of `timeline` ends. The result is nil if the directory has segments
+    /// of a later timeline, has no WAL of this timeline, or uses an unexpected WAL page size.
     func read() throws(SystemError) -> Position? {
         let segments = try Files.list(wal.path).compactMap {
             WALNames.segment($0, segmentBytes: segmentBytes)
         }
         guard segments.allSatisfy({ $0.timeline <= timeline }) else { return nil }
-        // Recycled segments have later names, and their former addresses.
+        // The search starts at the highest segment. It skips recycled segments, which have the names of
+        // future segments but still have their old page addresses.
         for number in segments.filter({ $0.timeline == timeline }).map(\.number).sorted(by: >) {
             guard let first = try page(at: number * segmentBytes) else { continue }
             guard first.number(at: 36, bytes: 4) == Self.pageBytes else { return nil }  // xlp_xlog_blcksz
@@ -30,12 +33,14 @@ struct WALEnd {
         return nil
     }
 
-    /// Where the last record ends that is complete in this segment; nil when the segment is not written.
+    /// Returns the LSN at which the last complete record in segment `number` ends, or nil if no WAL has been
+    /// written to that segment.
     func read(inSegment number: UInt64) throws(SystemError) -> LSN? {
         guard let first = try page(at: number * segmentBytes) else { return nil }
         return lastRecordEnd(in: try lastPage(from: first))
     }
 
+    /// One WAL page, with the LSN of its first byte as `address`.
     private struct Page {
         let address: UInt64
         let content: [UInt8]
@@ -45,7 +50,8 @@ struct WALEnd {
         }
     }
 
-    /// Nil unless the page was written for this address.
+    /// Reads the WAL page at the LSN `address`. Returns nil if the page header has a different address, which
+    /// means that the page is unwritten or left over from a recycled segment.
     private func page(at address: UInt64) throws(SystemError) -> Page? {
         let path =
             wal.path + "/" + WALNames.segment(LSN(address), timeline: timeline, segmentBytes: segmentBytes)
@@ -56,7 +62,9 @@ struct WALEnd {
         return page.number(at: 8, bytes: 8) == address ? page : nil  // xlp_pageaddr
     }
 
-    /// A written page before an unwritten one. A crash leaves gaps only after what was flushed.
+    /// Finds, by binary search, a written page of the segment that is followed by an unwritten page or by the
+    /// segment's end. A crash can leave gaps only after the flushed WAL, so the result is never before the
+    /// last flushed page.
     private func lastPage(from first: Page) throws(SystemError) -> Page {
         var (written, unwritten) = (first, first.address + segmentBytes)
         while unwritten - written.address > Self.pageBytes {
@@ -66,17 +74,20 @@ struct WALEnd {
         return written
     }
 
-    /// The beginning of the page, if no record ends in it.
+    /// Returns the LSN at which the last complete record on `page` ends, or the start of the page if no
+    /// record ends on the page.
     private func lastRecordEnd(in page: Page) -> LSN {
         func aligned(_ length: UInt64) -> UInt64 { (length + 7) & ~7 }
         let body = WALPages(segmentBytes: segmentBytes).start(ofRecordAfter: LSN(page.address))
-        // XLP_FIRST_IS_CONTRECORD in xlp_info, and xlp_rem_len.
+        // If the flag XLP_FIRST_IS_CONTRECORD is set in `xlp_info`, the page begins with the remaining
+        // `xlp_rem_len` bytes of a record from the previous page.
         let rest = page.number(at: 2, bytes: 2) & 1 == 0 ? 0 : page.number(at: 16, bytes: 4)
         var offset = body.bytes - page.address + aligned(rest)
         guard offset <= Self.pageBytes else { return LSN(page.address) }
         var previous: UInt64?
         while offset + Self.recordHeaderBytes <= Self.pageBytes {
-            // A walreceiver leaves old records in the rest of a recycled page, which xl_prev tells apart.
+            // A walreceiver leaves old records in the rest of a recycled page. An old record is recognized
+            // because its `xl_prev` does not point to the previous record.
             let (length, link) = (page.number(at: offset, bytes: 4), page.number(at: offset + 8, bytes: 8))
             guard length >= Self.recordHeaderBytes, offset + length <= Self.pageBytes,
                 previous.map({ $0 == link }) ?? (link < page.address)

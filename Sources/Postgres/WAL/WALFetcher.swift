@@ -2,31 +2,37 @@ internal import Consensus
 internal import Platform
 internal import Supervision
 
-/// Fetches WAL segments as files: from members, by pg_rewind's functions, or else from repositories.
+/// Copies whole WAL segment files into a local WAL directory. It reads them from other members with
+/// `pg_read_binary_file`, as pg_rewind does, and falls back to the backup repositories.
 struct WALFetcher {
     let instance: PostgresInstance
     let wal: WALDirectory
-    /// The members to fetch from, the primary first.
+    /// The members to fetch from, in the order in which they are tried. The primary is first.
     let sources: [Upstream]
     var repositories: [BackupPolicy] = []
     let systemIdentifier: UInt64
     let segmentBytes: UInt64
     var cancellation = Cancellation()
     var renewal = LoginRenewal()
-    /// A login with TLS and SCRAM takes longer than a segment.
+    /// The open session to each member. Sessions are reused, because a login with TLS and SCRAM takes longer
+    /// than fetching a segment.
     private let sessions = Sessions()
 
     private final class Sessions { var kept: [MemberID: Connection] = [:] }
 
-    /// How many segments one rewind may fetch before a clone is the shorter way.
+    /// The maximum number of missing segments that one rewind may fetch. If more are missing, a clone is
+    /// faster.
     static let limit = 256
     private static let pieceBytes: UInt64 = 1 << 20
     private static let headerBytes = 40
     private static let timeout = Duration.seconds(30)
 
-    /// Installs the segments in their order, as far as the first source that has `least` of them goes.
+    /// Fetches the segments `names` in order. The sources are tried one after another, until one of them
+    /// supplies all segments or at least the first `least`.
     ///
-    /// - Throws: `Impossible` when no source has so many, unless the first could not be asked.
+    /// - Parameter members: the members to try instead of `sources`, or nil to use `sources`.
+    /// - Throws: `Impossible` if no source has enough segments. If the first of `sources` was unreachable,
+    ///   its connection error is thrown instead, so that the caller can retry.
     func fetch(_ names: [String], atLeast least: Int = 1, from members: [Upstream]? = nil) throws {
         var reasons: [String] = []
         func isEnough(_ result: (count: Int, failure: String?), from source: String) throws -> Bool {
@@ -81,7 +87,7 @@ struct WALFetcher {
         return session
     }
 
-    /// Where a primary's flushed WAL ends now.
+    /// Returns the LSN up to which the primary `source` has flushed its WAL.
     static func position(of source: Upstream, by session: Connection) throws -> LSN {
         let text = try session.query("select pg_current_wal_flush_lsn()", until: .after(timeout))
             .value
@@ -118,14 +124,16 @@ struct WALFetcher {
         return bytes
     }
 
-    /// Whether the local file of this name is that segment.
+    /// Whether the local file `name` exists and really contains that segment, as opposed to the old content
+    /// of a recycled segment.
     func holds(_ name: String) throws -> Bool {
         let path = "\(wal.path)/\(name)"
         return try Files.exists(path) && begins(name, Files.read(path, at: 0, count: Self.headerBytes))
     }
 
-    /// The header of the first page names the LSN, the system and the size (access/xlog_internal.h). A
-    /// recycled segment still has its old header.
+    /// Whether `bytes` begins with the page header of the segment `name`. The header must have the expected
+    /// LSN, system identifier and segment size (access/xlog_internal.h). A recycled segment fails this check,
+    /// because it still has its old header.
     private func begins(_ name: String, _ bytes: [UInt8]) -> Bool {
         guard bytes.count >= Self.headerBytes,
             let segment = WALNames.segment(name, segmentBytes: segmentBytes)

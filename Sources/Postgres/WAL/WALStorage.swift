@@ -1,37 +1,44 @@
 internal import Glibc
 internal import Platform
 
-/// Where the WAL lies when that is not in the data directory: in `wal_directory`, behind a link that somebody
-/// made, or on a disk mounted at pg_wal (docs/internals/rejoin.md: WAL on a disk of its own).
+/// Manages WAL that is stored outside the data directory: in the configured `wal_directory`, behind a
+/// `pg_wal` link that the operator made, or on a disk mounted at `pg_wal` (docs/internals/rejoin.md: WAL on a
+/// disk of its own).
 struct WALStorage {
     let instance: PostgresInstance
 
-    /// Holds the WAL of a base backup that is being taken. It also marks a move that is not finished.
+    /// The name of the subdirectory that receives the WAL of a base backup in progress. The same subdirectory
+    /// also marks an unfinished move of the WAL to `wal_directory`.
     static let stagingName = "matriarch.unfinished"
-    /// Holds the WAL of the data that a clone replaced.
+    /// The name of the subdirectory that holds the WAL of the old data that a clone has replaced.
     static let previousName = "matriarch.previous"
-    /// Names the data directory whose WAL this is, for when that directory is lost.
+    /// The name of the file in `wal_directory` that holds the path of the data directory that the WAL belongs
+    /// to. The file identifies the WAL's owner if that data directory is lost.
     private static let ownerName = "matriarch.owner"
-    /// What a base backup needs at least, and what stays free after a move.
+    /// The free space, in bytes, that the WAL disk must have before a base backup, and must still have after
+    /// the WAL is moved to it.
     static let spareBytes: UInt64 = 64 << 20
 
     private var link: String { instance.data("pg_wal") }
     private var newLink: String { instance.data("matriarch.new_wal") }
     private var oldLink: String { instance.data("matriarch.old_wal") }
 
-    /// Where pg_wal leads now; nil when it is an ordinary directory.
+    /// The current location of the WAL if `pg_wal` is a symbolic link or a mount point. It is nil if `pg_wal`
+    /// is an ordinary directory.
     var present: String? {
         guard let target = Files.target(of: link) else { return Files.isMountPoint(link) ? link : nil }
         return instance.absolute(target)
     }
 
-    /// Where a clone puts its WAL; nil for the data directory.
+    /// The directory in which a clone must put its WAL, or nil if the WAL belongs inside the data directory.
     var wanted: String? { instance.walDirectory ?? present }
 
-    /// Whether `wal_directory` is set and pg_wal does not lead there.
+    /// Whether `wal_directory` is set but `pg_wal` does not point to it yet.
     var isMoveDue: Bool { instance.walDirectory.map { !Files.isSame(link, $0) } ?? false }
 
-    /// - Throws: why `wal_directory` can't be used, and as its message what would be right.
+    /// Checks that the configured `wal_directory`, if there is one, can be used.
+    ///
+    /// - Throws: an error that states the problem, and whose `message` tells the operator how to fix it.
     func check() throws {
         guard let path = instance.walDirectory else { return }
         func refusal(_ problem: String, _ remedy: String) -> PostgresError {
@@ -59,7 +66,9 @@ struct WALStorage {
                 "can't be used, because \(link) is a mount point and can't be replaced by a "
                     + "link", "remove the setting wal_directory to keep the WAL on the mounted disk")
         }
-        // WAL that this node once had is replaced, unless it may be all that the data has.
+        // Existing WAL in `wal_directory` may be replaced only if it belongs to this node's data directory,
+        // and that data is gone or has WAL elsewhere. Otherwise it may be the only copy of WAL that is
+        // needed.
         let isOurs = (try? Files.readText("\(path)/\(Self.ownerName)")) == instance.dataDirectory + "\n"
         let isDataGone = DataDirectory.isAbsent(instance) || Files.exists(instance.tornMarker)
         if try Self.holdsWAL(path), try !(isOurs && (isDataGone || Self.holdsWAL(link))) {
@@ -71,7 +80,8 @@ struct WALStorage {
         }
     }
 
-    /// Whether it has the WAL of data that waits to begin a cluster.
+    /// Whether `path` holds the WAL of an adopted data directory, which is existing data that is waiting to
+    /// be used for the bootstrap of a cluster.
     private func isAdopted(_ path: String) -> Bool {
         Files.isSame(instance.adoptedDirectory + "/pg_wal", path)
     }
@@ -82,10 +92,10 @@ struct WALStorage {
         }
     }
 
-    /// Makes the wanted directory ready to take WAL. WAL there that the data directory does not link to is
-    /// set aside.
+    /// Creates the directory `wanted` and prepares it to receive WAL. If it already holds WAL that the data
+    /// directory does not link to, that WAL is moved into a subdirectory.
     ///
-    /// - Returns: where that WAL is now, as a message for the operator.
+    /// - Returns: a message that tells the operator where that WAL was moved, or nil if none was moved.
     func claim() throws -> String? {
         try check()
         guard let path = wanted else { return nil }
@@ -107,12 +117,13 @@ struct WALStorage {
         return message
     }
 
-    // MARK: moving it
+    // MARK: moving the WAL to `wal_directory`
 
-    /// Brings the WAL of a stopped Postgres to `wal_directory`. The old files count until the link is
-    /// changed, and are removed after that.
+    /// Moves the WAL of a stopped Postgres to `wal_directory`. The WAL is copied first. The old files stay in
+    /// use until the `pg_wal` link has been switched, and are removed only after that.
     ///
-    /// - Returns: what was done, or why the WAL stays where it is; nil when there was nothing to do.
+    /// - Returns: a message that tells the operator what was done or why the WAL was not moved. It is nil if
+    ///   there was nothing to do.
     func settle() throws -> String? {
         try finishSwitch()
         try removeOld()
@@ -144,7 +155,7 @@ struct WALStorage {
         try PostgresFiles.copy("pg_wal", from: link, to: path)
     }
 
-    /// Lets pg_wal lead to `wal_directory`, and removes the WAL that it led to.
+    /// Makes `pg_wal` a link to `wal_directory`, and removes the WAL at the previous location.
     func switchLink() throws {
         guard let path = instance.walDirectory, isMoveDue else { return }
         try removeOld()
@@ -154,7 +165,8 @@ struct WALStorage {
         try removeOld()
     }
 
-    /// A rename cannot replace a directory by a link, so a crash may leave no pg_wal at all.
+    /// Completes or undoes a `switchLink` that a crash has interrupted. One rename cannot replace a directory
+    /// with a link, so the switch takes two renames, and a crash between them leaves no `pg_wal` at all.
     func finishSwitch() throws {
         guard Files.exists(newLink) else { return }
         if Files.exists(link) { return try Files.removeDurably(newLink) }

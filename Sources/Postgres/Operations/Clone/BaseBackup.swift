@@ -1,19 +1,25 @@
 internal import Platform
 internal import Supervision
 
-/// Runs pg_basebackup for a clone.
+/// Runs pg_basebackup to clone this member's data directory from another member, which is called the source.
 struct BaseBackup {
-    /// The source has found pages of its own that fail their checksum.
+    /// The error that is thrown when the source reports that some of its own data pages fail their checksum.
     struct Damage: Error, CustomStringConvertible {
-        /// See `RelationFile.key`.
+        /// Some of the relation files that have damaged pages, each as a `RelationFile.key` such as
+        /// `5/16384.1`.
         let files: [String]
         let description: String
     }
 
     let plan: ClonePlan
     let context: OperationContext
+    /// The description of the clone operation in error messages, such as "copying pg1".
     let doing: String
 
+    /// Takes the base backup into the staging directory `unfinishedDirectory`. If the disk becomes full, the
+    /// amount of WAL received is recorded, so that the next attempt can require room for that WAL.
+    ///
+    /// - Parameter walStaging: the directory for the backup's WAL, or nil to keep the WAL inside the backup.
     func take(_ spaces: [Tablespace], walStaging: String?) throws {
         var arguments = ["-D", context.instance.unfinishedDirectory, "-X", "stream", "--no-clean"]
         arguments += spaces.flatMap { ["-T", $0.mapping] } + (walStaging.map { ["--waldir", $0] } ?? [])
@@ -38,7 +44,11 @@ struct BaseBackup {
         }
     }
 
-    /// For a clone that must remove the old data first: has the source read all its pages, and send none.
+    /// Throws if the source has damaged pages. A clone that must remove the old data first calls this method,
+    /// so that the old data is not lost for a backup that then fails.
+    ///
+    /// The source verifies its checksums in a backup to the `blackhole` target, which reads all pages and
+    /// sends none. That test is skipped on Postgres versions without backup targets.
     func requireSoundSource() throws {
         if plan.isSourceDamaged {
             throw PostgresError.refused(
@@ -52,7 +62,8 @@ struct BaseBackup {
             "this member's old data must be removed to make room for the clone. It is removed only "
                 + "if the data on \(plan.source.member) passes a checksum test, which is running now"
         )
-        // Without WAL the source would wait for its archive, which may be what has filled the disks.
+        // With `-X none` the source would wait until its WAL is archived, and a failing archive may be what
+        // has filled the disks. So the test uses `-X fetch`, although it needs no WAL.
         try run(["--target=blackhole", "-X", "fetch", "--no-manifest"], needsWAL: false)
     }
 
@@ -71,7 +82,8 @@ struct BaseBackup {
                 where files.count < DamageSearch.mostShown && !files.contains(key) { files.append(key) }
             }
         } catch let error as PostgresError {
-            // The source finds that it has removed a segment only after it has read all pages.
+            // The source notices that a WAL segment of the backup was removed only after it has read all
+            // pages. So a checksum test that fails only for a missing segment has still verified every page.
             let lacksOnlyWAL = !needsWAL && error.message.contains(#/[0-9A-F]{24}/#)
             if lacksOnlyWAL, files.isEmpty { return }
             guard lacksOnlyWAL || error.message.contains("checksum error occurred") else { throw error }

@@ -1,18 +1,21 @@
 internal import Platform
 
-/// The locales, collation versions and extensions that the source's databases have and this machine lacks.
+/// Finds the locales, collation versions and extensions that the source server of a clone has and this
+/// machine lacks.
 ///
-/// Another collation version does not hold a clone up: while the members' operating systems are upgraded one
-/// by one, some must differ.
+/// A different collation version is reported but does not block the clone. While the members' operating
+/// systems are upgraded one by one, some members must have different versions.
 struct CatalogNeeds {
     let instance: PostgresInstance
     let source: Connection
 
+    /// The locale settings of one database on the source server.
     private struct Database {
         let name: String
         let locales: [String]
         let icuLocale: String?
-        /// That of the source's machine; nil where the order has no version.
+        /// The version of the database's default collation on the source's machine. It is nil if the
+        /// collation has no version, as with the locale `C`.
         let version: String?
     }
 
@@ -38,7 +41,10 @@ struct CatalogNeeds {
         return lacks + (try extensions())
     }
 
-    /// Before 15 only a collation tells its version. Those of glibc all have the library's.
+    /// Queries the source for the locales and the collation version of each database.
+    ///
+    /// Before Postgres 15, only a collation object reports a version, and a database does not. Every glibc
+    /// collation has the version of the glibc library, so the query takes the version of any one of them.
     private func databases() throws -> [Database] {
         let version =
             source.version.has(.databaseCollationVersions)
@@ -62,7 +68,9 @@ struct CatalogNeeds {
         }
     }
 
-    /// Which of them are in use would take a session in every database. `matriarch doctor` has those.
+    /// Reports the extensions that are available on the source but not installed on this machine. Finding out
+    /// which of them are in use would need a session in every database, so that check is left to `matriarch
+    /// doctor`.
     private func extensions() throws -> [Lack] {
         guard let answer = try? instance.run("pg_config", ["--sharedir"], timeout: .seconds(20)),
             let here = try? Files.list(answer.prefix { !$0.isNewline } + "/extension")

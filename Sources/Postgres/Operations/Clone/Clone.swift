@@ -1,7 +1,8 @@
 internal import Platform
 internal import Supervision
 
-/// Replaces the data directory by a base backup of another member (protocol: Rejoining).
+/// Replaces the data directory with a base backup of another member, which is called the source (protocol:
+/// Rejoining). The backup is written to a staging directory, and is installed only when it is complete.
 struct Clone {
     let plan: ClonePlan
     let context: OperationContext
@@ -11,7 +12,8 @@ struct Clone {
     private var baseBackup: BaseBackup { BaseBackup(plan: plan, context: context, doing: doing) }
     private var doing: String { "copying \(plan.source.member)" }
 
-    /// Room for the WAL that is streamed beside the base backup, and some reserve.
+    /// The free space that a clone needs in addition to the size of the data. It covers the WAL that is
+    /// streamed during the base backup, plus a reserve.
     static let spareBytes: UInt64 = 512 << 20
 
     func run() throws {
@@ -25,7 +27,8 @@ struct Clone {
                 "\(directory) holds data from an unfinished adoption (`matriarch adopt`). A clone does not "
                     + "overwrite this data: move the directory away")
         }
-        // Nobody else may start Postgres in the old directory, or change it, meanwhile.
+        // The lock keeps others from starting Postgres in the old directory, or changing it, during the
+        // clone.
         if Files.isDirectory(instance.dataDirectory) {
             let lock = try Files.lockDirectory(instance.dataDirectory)
             try replaceData()
@@ -45,7 +48,7 @@ struct Clone {
             try CloneNeeds(plan: plan, context: context, isFirstClone: isNew).wait(doing)
         }
         try context.cancellation.check(doing)
-        // This comes first, because making room may remove the old data.
+        // The diverged WAL is saved first, because making room for the clone may remove the old data.
         let isSaved = saveDiverged()
         try OwnFiles(instance: instance).recoverKept()
         let previous = PreviousData(instance: instance)
@@ -100,7 +103,9 @@ struct Clone {
         try RepositoryClone.forbidResuming(instance)
     }
 
-    /// - Returns: false when the source must give a base backup after all.
+    /// Restores a backup from the backup repository into the staging directory.
+    ///
+    /// - Returns: false if the restore failed, so that the caller must fall back to pg_basebackup.
     private func restore(by restorer: RepositoryClone, _ spaces: [Tablespace]) throws -> Bool {
         do {
             try restorer.restore(spaces, walStaging: installer.walStaging)
@@ -108,7 +113,8 @@ struct Clone {
             return true
         } catch {
             try context.cancellation.check(doing)
-            // The restored files are not given up for a source that is gone.
+            // If the source is unreachable, pg_basebackup would fail too. The check then throws before the
+            // restored files are removed, so the next attempt can reuse them.
             try checkSource()
             noteFallback("\(error)")
             try installer.removeUnfinished(spaces)
@@ -122,8 +128,8 @@ struct Clone {
                 + "\(reason)")
     }
 
-    /// After a major upgrade or its rollback: sets data of another version aside, and takes the cluster's
-    /// programs. The member's own settings stay.
+    /// Switches this member to the cluster's Postgres binaries after a major upgrade or its rollback, and
+    /// sets data of another major version aside. The member keeps its own configuration files.
     private func change(to programs: PostgresPrograms) throws {
         let (wanted, present) = (String(programs.major), try? DataDirectory.version(instance))
         if present ?? wanted == wanted, try DataDirectory.binaryVersion(instance) == wanted { return }
@@ -139,7 +145,8 @@ struct Clone {
         context.note("this member now uses PostgreSQL \(wanted) in \(directory)")
     }
 
-    /// Whether the data here is of another system or major version, whose configuration does not count.
+    /// Whether the local data has another system identifier or major version than the cluster. The
+    /// configuration files of such data must not be used for the clone.
     private func isForeign(_ version: String) -> Bool {
         guard (try? DataDirectory.version(instance)) == version else { return true }
         return (try? ControlData.read(instance).systemIdentifier).map { $0 != plan.systemIdentifier }
@@ -156,13 +163,15 @@ struct Clone {
                 + "same links on this member: \(fetched.joined(separator: ", "))")
     }
 
-    /// A base backup has the permissions of its source, and backup tools here may read as the group.
+    /// Gives the group read access to the new backup if the group can read the old data directory. A base
+    /// backup has the permissions of its source, but backup tools on this machine may depend on group access.
     private func grantGroupAccess(_ spaces: [Tablespace]) throws {
         guard !DataDirectory.isAbsent(instance), try Files.mode(of: instance.dataDirectory) & 0o040 != 0,
             try Files.mode(of: instance.unfinishedDirectory) & 0o040 == 0
         else { return }
         let data = try PostgresFiles.names(in: instance.unfinishedDirectory, as: "") + ["PG_VERSION"]
-        // chmod follows the links among its arguments, as pg_wal may be one, and no others.
+        // chmod follows a symbolic link only if the link is one of its arguments. `pg_wal` may be a link, so
+        // the directory's entries are passed one by one.
         let paths = data.map { "\(instance.unfinishedDirectory)/\($0)" } + spaces.map(\.staging)
         let (exit, _, error) = try ChildProcess.run(
             "/bin/chmod", ["-R", "g+rX"] + paths, until: .after(.seconds(3600)))
@@ -171,12 +180,15 @@ struct Clone {
         }
     }
 
-    /// The source's tablespaces outside its data directory. They are cloned to the same paths here.
+    /// Returns the source's tablespaces that are outside its data directory. Each tablespace is cloned to the
+    /// same path on this machine.
     private func tablespaces() throws -> [Tablespace] {
         let session: Connection
         do { session = try context.openSession(at: plan.source) } catch {
             guard plan.source.isBorrowed, !error.isTransient else { throw error }
-            // pg_basebackup writes other tablespaces to their own paths, if those are empty.
+            // The role of a standby cluster's source may be unable to run queries, so the tablespaces of the
+            // local data are assumed. pg_basebackup writes any other tablespace to its original path, if that
+            // path is empty.
             return try Tablespace.linked(from: instance.dataDirectory)
         }
         let rows = try session.query(
@@ -190,8 +202,9 @@ struct Clone {
         }
     }
 
-    /// Existing content of a tablespace is replaced only if this node's current or kept data links to it.
-    /// Otherwise it may belong to another Postgres on this machine, or to the source itself.
+    /// Throws if a tablespace directory already holds files that none of this node's current or kept data
+    /// directories links to. Such files must not be replaced, because they may belong to another Postgres on
+    /// this machine, or to the source itself.
     private func checkTablespaces(_ spaces: [Tablespace], _ version: String) throws {
         let directories = [
             instance.dataDirectory, instance.previousDirectory, instance.unfinishedDirectory,
@@ -208,13 +221,15 @@ struct Clone {
         }
     }
 
-    /// Saves the WAL of the old directory that is not part of the cluster's history. The clone goes on if
-    /// this fails: the member is needed, and the old directory is kept instead.
+    /// Saves the old data directory's diverged WAL, which is the WAL that is not part of the cluster's
+    /// timeline history. The clone continues if saving fails, because the cluster needs this member. The
+    /// whole old directory is then kept instead.
     ///
-    /// - Returns: false after a failure, and when nobody knows which WAL that is.
+    /// - Returns: false if saving failed, or if it is unknown which part of the WAL has diverged.
     private func saveDiverged() -> Bool {
         guard plan.divergence != nil || plan.isStray, !DataDirectory.isAbsent(instance) else { return true }
-        // The WAL was saved before the data was torn.
+        // The marker means that an earlier rewind or clone was interrupted. That attempt saved the WAL before
+        // it changed the data.
         if Files.exists(instance.tornMarker) { return true }
         do {
             let control = try ControlData.read(instance)
@@ -231,8 +246,11 @@ struct Clone {
         }
     }
 
-    /// Returns the whole timeline that a manual promotion began. It returns nil for a primary that was
-    /// started on an old timeline, whose own WAL cannot be told from the rest.
+    /// Returns the range of diverged WAL in a data directory that somebody promoted by hand, which is the
+    /// whole timeline that the promotion began.
+    ///
+    /// The result is nil if the current timeline has no history file. That is the case for a primary that was
+    /// started by hand on an old timeline, whose own WAL cannot be distinguished from the cluster's.
     private func writtenByHand(_ control: ControlData) throws -> Divergence? {
         guard let branch = context.wal.history(control.timeline)?.branches.last else { return nil }
         let newest =
@@ -244,8 +262,9 @@ struct Clone {
             end: Position(timeline: control.timeline, lsn: LSN((newest + 1) * control.segmentBytes)))
     }
 
-    /// Checks the source's system identifier and version. The identifier is checked again in the backup,
-    /// because another system's data must never replace ours.
+    /// Throws unless the source has the cluster's system identifier and the major version of the local
+    /// binaries. `checkBackup` checks the identifier again in the finished backup, because another cluster's
+    /// data must never replace this member's data.
     private func checkSource() throws {
         let session = try plan.source.replicationSession(from: instance, until: .after(.seconds(15)))
         let row = try session.command("IDENTIFY_SYSTEM", until: .after(.seconds(15))).first ?? []
@@ -271,10 +290,11 @@ struct Clone {
         }
     }
 
-    /// The size of the source's data directory without WAL, plus these tablespaces.
+    /// Returns the size in bytes of the source's data directory without WAL, plus the size of the tablespaces
+    /// in `spaces`.
     ///
-    /// The files are listed as pg_rewind does it, because the replication role may not ask for a tablespace's
-    /// size.
+    /// The query lists the files with the functions that pg_rewind uses, because the replication role has no
+    /// permission to ask for the size of a tablespace.
     static func bytes(of source: Upstream, with spaces: [Tablespace], in context: OperationContext) throws
         -> UInt64
     {
@@ -288,14 +308,17 @@ struct Clone {
         return bytes
     }
 
-    /// The old directory is kept until the clone is valid. Where both do not fit, the old one is removed
-    /// first, if the source is sound and the clone fits then.
+    /// Makes sure that the disk has room for a clone of `bytes` bytes, or throws.
+    ///
+    /// Normally the old data directory is kept until the clone is valid. If the disk cannot hold both, the
+    /// old directory is removed first, provided that the source has no damaged pages and that the clone then
+    /// fits.
     private func makeRoom(
         for bytes: UInt64, in parent: String, _ version: String, reusing restorer: RepositoryClone?,
         checksSource: Bool
     ) throws {
         let walPath = WALStorage(instance: instance).wanted
-        // It counts for one attempt, since the source may write less by the one after it.
+        // WAL that filled the disk last time counts for one attempt only: the source may write less later.
         let walBytes = context.verified.takeCloneWAL()
         let needed = bytes + Self.spareBytes + (walPath == nil ? walBytes : 0)
         let total = try Files.space(at: parent).total
@@ -327,7 +350,7 @@ struct Clone {
             if isWhole, let error = try shortage(withoutData: true) { throw error }
         }
         if !previous.exists { try requireRoomInItsPlace() }
-        // A restore that fails is followed by a base backup.
+        // A restore from the repository that fails falls back to a base backup of the damaged source.
         if checksSource || plan.isSourceDamaged, isWhole || previous.exists {
             try baseBackup.requireSoundSource()
         }
@@ -343,13 +366,15 @@ struct Clone {
             }
             try restorer?.reuseTables(moving: true)
             try installer.removeData()
-            // The tables have taken their room along.
+            // The tables were moved into the clone and still use their space, so the check below would fail.
             if restorer != nil { return }
         }
         if let error = try shortage() { throw error }
         try restorer?.reuseTables(moving: false)
     }
 
+    /// Verifies the system identifier of the finished backup, marks the backup as a standby, and removes the
+    /// files that describe only the source.
     private func checkBackup() throws {
         let directory = instance.unfinishedDirectory
         let system = try ControlData.read(instance, directory: directory).systemIdentifier
@@ -359,7 +384,7 @@ struct Clone {
                 "the base backup has system identifier \(system), but this cluster has "
                     + "\(plan.systemIdentifier)")
         }
-        // Whatever happens from here on, this directory cannot start as a primary.
+        // With `standby.signal`, the new directory cannot start as a primary, even if a later step fails.
         try Files.replaceDurably(directory + "/standby.signal", [])
         let theirs = [
             "matriarch.founding", "matriarch_upstream.conf", SlotRecord.fileName, "recovery.signal",

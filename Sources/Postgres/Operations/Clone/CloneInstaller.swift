@@ -1,14 +1,15 @@
 internal import Platform
 
-/// The last step of a clone: the base backup replaces the old data.
+/// Performs the last step of a clone, in which the finished base backup replaces the old data.
 ///
-/// If this step is interrupted, the state file still says "cloning" and the whole clone is repeated.
+/// If this step is interrupted, the agent's state file still says "cloning", and the whole clone is repeated.
 struct CloneInstaller {
     let context: OperationContext
 
     private var instance: PostgresInstance { context.instance }
 
-    /// Where the WAL of the base backup goes, if not into its own directory.
+    /// The directory that receives the WAL of the base backup if this member keeps its WAL outside the data
+    /// directory. It is nil if the WAL goes into the backup's own `pg_wal`.
     var walStaging: String? {
         WALStorage(instance: instance).wanted.map { "\($0)/\(WALStorage.stagingName)" }
     }
@@ -19,7 +20,10 @@ struct CloneInstaller {
         for space in spaces { try Files.removeTree(space.staging) }
     }
 
-    /// - Parameter isForeign: the configuration here was written for other data.
+    /// Moves the base backup and its tablespaces into place. Usable old data is kept in `previousDirectory`.
+    ///
+    /// - Parameter isForeign: whether the local configuration files were written for another cluster or
+    ///   another major version.
     func install(_ spaces: [Tablespace], _ version: String, isForeign: Bool) throws {
         let isAbsent = DataDirectory.isAbsent(instance)
         let isWorthless = isAbsent || Files.exists(instance.tornMarker)
@@ -29,7 +33,8 @@ struct CloneInstaller {
             try space.install(version: version, keepsOld: !isWorthless)
             try space.relink(in: instance.unfinishedDirectory, to: space.path)
         }
-        // Where older data is kept already, the current data is a clone that was never proven.
+        // If `previousDirectory` exists already, the current data is an earlier clone that was never
+        // confirmed to be valid. The older data is kept, and the current data is discarded.
         if !isWorthless, !Files.exists(instance.previousDirectory) {
             try PreviousData(instance: instance).take()
         }
@@ -42,7 +47,8 @@ struct CloneInstaller {
         try Files.removeDurably(instance.tornMarker)
     }
 
-    /// A first clone becomes the data directory, including the source's configuration files.
+    /// Installs a member's first clone by renaming the whole backup to the data directory. The member thus
+    /// gets the source's configuration files too.
     private func installWhole() throws {
         if let staging = walStaging, let path = instance.walDirectory {
             try PostgresFiles.move("pg_wal", from: staging, to: path)
@@ -52,7 +58,8 @@ struct CloneInstaller {
         try Files.renameDurably(instance.unfinishedDirectory, to: instance.dataDirectory)
     }
 
-    /// The data directory stays, and only Postgres's files in it are replaced.
+    /// Installs the backup into an existing data directory. Only Postgres's data files are replaced; the
+    /// directory itself and the operator's files in it stay.
     private func installAmongOwnFiles(isForeign: Bool) throws {
         let backup = instance.unfinishedDirectory
         try markTorn()
@@ -65,12 +72,13 @@ struct CloneInstaller {
         }
     }
 
-    /// From here on nothing starts Postgres in the data directory.
+    /// Marks the data directory as torn, which means that its content is incomplete. While the marker exists,
+    /// the agent does not start Postgres in the directory.
     func markTorn() throws {
         if !Files.exists(instance.tornMarker) { try Files.replaceDurably(instance.tornMarker, []) }
     }
 
-    /// Removes Postgres's files from a data directory that is marked as torn.
+    /// Removes Postgres's files from the data directory. The caller must have called `markTorn` first.
     func removeData() throws {
         try RewindTarget(instance: instance).remove()
         try PostgresFiles.remove(in: instance.dataDirectory)

@@ -1,24 +1,30 @@
 internal import Platform
 internal import Supervision
 
-/// Something that the source of a clone has and this machine lacks.
+/// A prerequisite, such as a library, locale or file, that the source server of a clone has and this machine
+/// lacks.
 struct Lack: Equatable {
     let text: String
-    /// Without it Postgres would not start here, or would keep clients out.
+    /// Whether Postgres would fail to start on this machine, or would refuse clients, without the
+    /// prerequisite.
     let isVital: Bool
 }
 
-/// Names what this machine lacks before anything is copied. A new member waits for what is vital.
+/// Reports the prerequisites that this machine lacks, before a clone copies anything. A new member waits
+/// until the operator has installed the vital prerequisites (see `Lack.isVital`).
 ///
-/// A member that has data never waits: it keeps its own settings, and the cluster may need its copy.
+/// A member that already has data never waits, because it keeps its own configuration files, and because the
+/// cluster may need this member's copy of the data.
 struct CloneNeeds {
     let plan: ClonePlan
     let context: OperationContext
-    /// The clone will run with the source's configuration files.
+    /// Whether this member has no data yet, so that its Postgres will run with the source's configuration
+    /// files.
     let isFirstClone: Bool
 
     private static let interval = Duration.seconds(2)
-    /// The attempt fails after this time, so that the next one has the cluster's newest settings.
+    /// The longest wait for missing prerequisites. The clone attempt then fails, so that the next attempt is
+    /// made with the cluster's newest settings.
     private static let timeout = Duration.seconds(300)
 
     func wait(_ doing: String) throws {
@@ -45,14 +51,16 @@ struct CloneNeeds {
         }
     }
 
-    /// The text travels in this member's reports, so its size is limited.
+    /// Joins the descriptions of the missing prerequisites into one text. The text is shortened, because it
+    /// is sent to other members in this member's status reports.
     private func list(_ lacks: [Lack]) -> String {
         let most = 6
         let more = lacks.count > most ? "; and \(lacks.count - most) more" : ""
         return lacks.prefix(most).map { String($0.text.prefix(300)) }.joined(separator: "; ") + more
     }
 
-    /// A question that the source refuses to answer does not hold the clone up.
+    /// Queries the source and returns the prerequisites that this machine lacks. If the source answers a
+    /// query with an SQL error, the result is empty, so that a failed check does not block the clone.
     private func lacks() throws -> [Lack] {
         let session = try context.openSession(at: plan.source)
         do {

@@ -1,21 +1,24 @@
 internal import Config
 internal import Platform
 
-/// Reads configuration files as Postgres will after a first clone: those in the data directory from the
-/// source, and all others from this machine.
+/// Reads the configuration files as the local Postgres will see them after this member's first clone. Files
+/// inside the data directory are read from the source server, because the clone will copy them. All other
+/// files are read from this machine.
 struct FutureSettings {
     let source: Connection
     let dataDirectory: String
-    /// The included files and directories that this machine lacks.
+    /// The paths of the files and directories that the configuration includes but that this machine lacks.
     private(set) var missing: [String] = []
 
-    /// The absolute path that a setting's value names, unless that is in the data directory.
+    /// Returns the absolute form of the path `name` from a setting, or nil if the path is inside the data
+    /// directory.
     func outside(_ name: String) -> String? {
         let path = Self.resolved(name, in: dataDirectory)
         return inside(path) == nil ? path : nil
     }
 
-    /// The last value of each setting in a file of the data directory, and in what it includes.
+    /// Returns the last value of each setting in the configuration file `name` and in the files that it
+    /// includes. `name` is relative to the data directory.
     mutating func values(in name: String) throws -> [String: String] {
         let path = Self.resolved(name, in: dataDirectory)
         return try SettingLine.flattened(try lines(of: path) ?? [], of: path) { (include: SettingInclude) in
@@ -54,7 +57,8 @@ struct FutureSettings {
         return path.hasPrefix(own + "/") ? String(path.dropFirst(own.count + 1)) : nil
     }
 
-    /// Works on the names alone, because the data directory is not there yet.
+    /// Returns the absolute path of `name`, with `.` and `..` resolved. The file system is not consulted,
+    /// because the data directory does not exist yet.
     private static func resolved(_ name: String, in directory: String) -> String {
         var parts: [Substring] = []
         for part in (name.hasPrefix("/") ? name : "\(directory)/\(name)").split(separator: "/") {

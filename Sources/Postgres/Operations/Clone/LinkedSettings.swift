@@ -1,19 +1,23 @@
 internal import Config
 internal import Platform
 
-/// Completes a base backup with the configuration files and certificates that are links at the source.
+/// Adds to a base backup the configuration files and certificates that are symbolic links on the source
+/// server.
 ///
-/// pg_basebackup skips links, and Postgres would not start without these. Only files in the data directory
-/// that the configuration names are fetched.
+/// pg_basebackup skips symbolic links, and Postgres would not start without these files. A file is fetched
+/// only if it is inside the data directory and the configuration refers to it.
 struct LinkedSettings {
     let source: Connection
     let backup: String
 
-    /// - Returns: the paths that were fetched.
+    /// Fetches the files that the backup lacks, and stores them as ordinary files.
+    ///
+    /// - Returns: the paths of the fetched files, relative to the data directory.
     func fetch() throws -> [String] {
         var fetched = try ["server.crt", "server.key"].flatMap(fetchFile)
         func lines(of path: String) throws -> [SettingLine] {
-            // What the agent's own file includes describes the source, and was taken out on purpose.
+            // The agent's own settings file is skipped. The files that it includes describe the source
+            // member, and were removed from the backup on purpose.
             guard path != ManagedSettings.fileName else { return [] }
             fetched += try fetchFile(path)
             return try Files.exists("\(backup)/\(path)") ? SettingLine.all(in: "\(backup)/\(path)") : []
@@ -43,22 +47,24 @@ struct LinkedSettings {
         return [path]
     }
 
-    /// The names of settings files in a directory of the source.
+    /// Returns the names of the `.conf` files in the directory `path` on the source server.
     static func names(in path: String, at source: Connection) throws -> [String] {
         let question = "select name from pg_ls_dir($1, true, false) name where name ~ '^[^.].*[.]conf$'"
         return try source.query(question, [path], until: .after(.seconds(15))).firstColumn
     }
 
-    /// A file in the source's data directory; nil when there is none.
+    /// Returns the content of a file in the source's data directory, or nil if the file is missing or
+    /// unreadable.
     static func bytes(of path: String, at source: Connection) throws -> [UInt8]? {
-        // Opening a FIFO, whose size is 0, would never end.
+        // A file of size 0 is not opened, because it may be a FIFO, and opening a FIFO would block forever.
         let question = """
             select case size when 0 then ''::bytea
                 else pg_read_binary_file($1, 0, \(SettingLine.mostBytes), true) end
             from pg_stat_file($1, true) where not isdir
             """
         do { return try source.bytes(question, [path], until: .after(.seconds(15))) } catch {
-            // What the source's Postgres can't read it does not use.
+            // An SQL error means that the source's Postgres can't read the file. Then the source does not use
+            // the file either, so the file is treated as missing.
             if error.state == nil { throw error }
             return nil
         }

@@ -1,20 +1,23 @@
 internal import Platform
 
-/// What a clone does about configuration files and certificates. The node's own stay where they are; the
-/// source's come only where those are missing or of no use.
+/// Decides which configuration files and certificates a member has after a clone. The member keeps its own
+/// files. It gets the source server's files only if its own are missing or unusable.
 struct OwnFiles {
     let instance: PostgresInstance
 
     static let certificates = [".crt", ".key", ".pem", ".crl"]
     private static let asideSuffix = ".before-clone"
 
-    /// Brings what is needed from the base backup, once its data is in the data directory.
+    /// Moves the certificates and configuration files that this member needs from the base backup into the
+    /// data directory. The backup's data files must already be installed.
     ///
-    /// - Parameter isForeign: the configuration here was written for other data.
-    /// - Returns: what was done, for the operator.
+    /// - Parameter isForeign: whether the local configuration files were written for another cluster or
+    ///   another major version.
+    /// - Returns: messages that tell the operator what was done.
     func complete(from backup: String, isForeign: Bool) throws -> [String] {
         let theirs = try Files.list(backup).filter {
-            // A name that is no UTF-8 is not found again.
+            // A file name that is not valid UTF-8 changes when it is decoded, so `Files.exists` does not find
+            // the file, and the file is skipped.
             !PostgresFiles.directories.contains($0) && Files.exists("\(backup)/\($0)")
         }
         func bring(where isWanted: (String) -> Bool) throws -> [String] {
@@ -41,7 +44,8 @@ struct OwnFiles {
         ]
     }
 
-    /// Why Postgres can't read the configuration; nil when it can.
+    /// The error that Postgres reports when it reads the local configuration, or nil if the configuration is
+    /// readable.
     private var refusal: String? {
         do {
             _ = try instance.run(
@@ -50,7 +54,11 @@ struct OwnFiles {
         } catch { return "\(error)" }
     }
 
-    /// - Returns: the new name of what was there. The agent's own files are written anew at each start.
+    /// Moves the file or directory `name` from the backup into the data directory. An existing entry of that
+    /// name is renamed first, unless it is one of the agent's own settings files, which are rewritten at each
+    /// start.
+    ///
+    /// - Returns: the new name of the existing entry, or nil if nothing was renamed.
     private func replace(_ name: String, from backup: String) throws -> String? {
         let path = instance.data(name)
         var aside: String?
@@ -64,8 +72,9 @@ struct OwnFiles {
         return aside
     }
 
-    /// Release 0.2 kept the configuration in `<data_directory>.wal` during a rewind or a clone. If that was
-    /// interrupted, the data directory has the source's or is gone, and gets the kept files back.
+    /// Restores the configuration files that release 0.2 kept in `<data_directory>.wal` during a rewind or a
+    /// clone. If that operation was interrupted, the data directory has the source's configuration or is
+    /// missing, so the kept files are copied back.
     func recoverKept() throws {
         let kept = instance.keptDirectory
         guard Files.exists(kept + "/PG_VERSION") else { return }

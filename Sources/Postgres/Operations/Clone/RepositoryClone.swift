@@ -3,8 +3,8 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// Makes of a backup in the repository what pg_basebackup would have left
-/// (docs/internals/rejoin.md: Clones from the repository).
+/// Restores a pgBackRest backup from the backup repository for a clone. The result is equivalent to the
+/// directory that pg_basebackup would have written (docs/internals/rejoin.md: Clones from the repository).
 struct RepositoryClone {
     let backup: CloneBackup
     let source: Upstream
@@ -21,19 +21,23 @@ struct RepositoryClone {
         try Files.removeDurably("\(instance.unfinishedDirectory)/\(restoredMark)")
     }
 
-    /// Takes over from pgBackRest's manifest, which lies there only while it restores.
+    /// The name of a marker file that shows that the restored files can be reused. pgBackRest's
+    /// `backup.manifest` shows the same, but exists only while the restore is unfinished.
     private static let restoredMark = "matriarch.restored"
 
-    /// Takes the old data's tables into the new directory, so that only what differs is restored. They are
-    /// moved only out of data that is about to be removed.
+    /// Copies or moves the old data's `base` directory into the new directory, so that a delta restore
+    /// fetches only the files that differ.
+    ///
+    /// - Parameter moving: whether to move the files. That is allowed only if the old data is about to be
+    ///   removed.
     func reuseTables(moving: Bool) throws {
         do {
-            // A full disk has no room even for this.
+            // On a full disk, even creating this directory can fail, so the call is inside the `do` block.
             try Files.makeDirectories(directory + "/base", mode: 0o700)
             try moving
                 ? PostgresFiles.move("base", from: instance.data("base"), to: directory + "/base")
                 : copyTables()
-            // Without it pgBackRest makes no delta restore.
+            // pgBackRest makes a delta restore only into a directory that has a `PG_VERSION` file.
             try Files.copyDurably(instance.data("PG_VERSION"), to: directory + "/PG_VERSION")
         } catch {
             try Files.removeTree(directory)
@@ -44,7 +48,8 @@ struct RepositoryClone {
 
     private static let reusing = "copying the old tables"
 
-    /// On XFS and Btrfs the copies share their blocks with the old files, and take no time.
+    /// Copies the old `base` directory with `cp --reflink=auto`. On XFS and Btrfs the copies share their
+    /// blocks with the old files, so copying is almost instant.
     private func copyTables() throws {
         let databases = try PostgresFiles.names(in: instance.data("base"), as: "base").map {
             instance.data("base/\($0)")
@@ -67,7 +72,11 @@ struct RepositoryClone {
         }
     }
 
-    /// - Parameter walStaging: see `CloneInstaller`.
+    /// Restores the backup into the staging directory. It then adds the WAL that makes the backup consistent,
+    /// and the source's current configuration files.
+    ///
+    /// - Parameter walStaging: the directory for the WAL, or nil to keep the WAL inside the restored
+    ///   directory.
     func restore(_ spaces: [Tablespace], walStaging: String?) throws {
         let isDelta = Files.exists(directory + "/PG_VERSION") || Self.canResume(instance)
         for path in [directory + "/pg_wal", walStaging].compactMap({ $0 }) { try Files.removeTree(path) }
@@ -81,7 +90,7 @@ struct RepositoryClone {
                 "backup \(backup.label) is being restored from \(backup.policy.repository.location)\(how)")
             try copyFiles(reader.tool, spaces, isDelta: isDelta)
             try checkProperties()
-            // pgBackRest flushes only the files that it writes.
+            // pgBackRest flushes only the files that it writes, so the reused files must be flushed here.
             if isDelta {
                 try UpgradeFiles.run("/bin/sync", ["--file-system", directory] + spaces.map(\.staging))
             }
@@ -98,7 +107,9 @@ struct RepositoryClone {
         try renewSettings(in: "", try context.openSession(at: source))
     }
 
-    /// A backup from before checksums were switched on or off would make a member that differs again.
+    /// Throws if the restored data differs from the source in a property such as data checksums. For example,
+    /// a backup from before checksums were switched on or off would produce a member that differs from the
+    /// others.
     private func checkProperties() throws {
         guard !source.isBorrowed else { return }
         let wanted = try DataProperties(askedOf: try context.openSession(at: source))
@@ -134,7 +145,7 @@ struct RepositoryClone {
         }
     }
 
-    /// Those that make the backup consistent.
+    /// Returns the names of the WAL segments that must be replayed to make the backup consistent.
     private func segments(_ archive: StanzaInfo.Ends<String?>?) throws -> [String] {
         let size = try ControlData.read(instance, directory: directory).segmentBytes
         guard let first = WALNames.segment(archive?.start ?? "", segmentBytes: size),
@@ -145,7 +156,8 @@ struct RepositoryClone {
         }
     }
 
-    /// Settings and certificates are the source's present ones, as in any clone.
+    /// Replaces the backup's configuration files and certificates with the source's current versions, which a
+    /// clone by pg_basebackup would have too. Files that the source no longer has are removed.
     private func renewSettings(in subpath: String, _ session: Connection) throws {
         for name in try Files.list("\(directory)/\(subpath)") {
             let (relative, path) = (subpath + name, "\(directory)/\(subpath)\(name)")

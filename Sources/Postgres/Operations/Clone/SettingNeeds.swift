@@ -2,7 +2,8 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// The files, libraries and locales that the source's settings name and this machine lacks.
+/// Finds the files, libraries and locales that the settings of a clone's source server refer to and that this
+/// machine lacks.
 struct SettingNeeds {
     let plan: ClonePlan
     let instance: PostgresInstance
@@ -10,12 +11,14 @@ struct SettingNeeds {
 
     private static let preloads = ["shared", "session", "local"].map { $0 + "_preload_libraries" }
     private static let locales = ["lc_messages", "lc_monetary", "lc_numeric", "lc_time"]
-    /// With `ssl` on, Postgres does not start without these.
+    /// The settings for TLS files. With `ssl` on, Postgres does not start if one of the configured files is
+    /// unreadable.
     private static let certificates = ["ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file"]
     private static let otherFiles = ["ssl_crl_dir", "ssl_dh_params_file", "krb_server_keyfile"]
 
-    /// Where Postgres does not start with the cluster's settings it starts without them, so a lack is vital
-    /// only if neither works.
+    /// Returns the missing prerequisites. If Postgres does not start with the cluster-wide settings, the
+    /// agent starts it without them. So a prerequisite is vital, and blocks the clone, only if Postgres would
+    /// fail to start both with and without the cluster-wide settings.
     func lacks() throws -> [Lack] {
         var files = FutureSettings(source: source, dataDirectory: instance.dataDirectory)
         let main = try files.values(in: "postgresql.conf")
@@ -54,13 +57,14 @@ struct SettingNeeds {
         if stage == .off {
             if OperatorTLS.isTrue(values["ssl"]) { lacks += unreadable(keys, isVital: true) }
         } else {
-            // Postgres would start with the agents' certificate, which the clients of the source's reject.
+            // Without these files Postgres would start with the certificate that the agents issue. If the
+            // source presents the operator's certificate, clients that verify it would reject this member.
             let isPlaceholder = values["ssl_cert_file"]?.contains("ssl-cert-snakeoil") == true
             lacks += unreadable(
                 keys.filter { !isPlaceholder || !["ssl_cert_file", "ssl_key_file"].contains($0) },
                 isVital: plan.source.tls?.isOwnCertificate == true)
         }
-        // Postgres creates the last part of the path.
+        // Postgres creates a missing log directory, but not its parent, so the parent must be writable.
         if OperatorTLS.isTrue(values["logging_collector"]), let path = path("log_directory"),
             access(Files.exists(path) ? path : Files.directory(of: path), W_OK) != 0
         {

@@ -2,10 +2,11 @@ internal import Consensus
 internal import Platform
 internal import Supervision
 
-/// Rewinds a diverged data directory with pg_rewind (protocol: Rejoining; docs/internals/rejoin.md).
+/// Rewinds a data directory whose WAL has diverged from the primary's, with pg_rewind (protocol: Rejoining;
+/// docs/internals/rejoin.md). The primary is called the source.
 ///
-/// Nothing is changed until the real run of pg_rewind, so an earlier failure can be retried. A later failure
-/// leaves data that only a clone can replace.
+/// The data is not changed until the real run of pg_rewind, so a failure before that run can be retried. A
+/// failure during or after that run leaves unusable data, which only a clone can replace.
 struct Rewind {
     let plan: RewindPlan
     let context: OperationContext
@@ -25,7 +26,8 @@ struct Rewind {
         let control = try checkTarget()
         let source = try context.openSession(at: plan.source)
         try checkCheckpoint(source)
-        // pg_rewind would put the source's control file and blocks among blocks of another kind.
+        // If the two servers differ in a property such as data checksums, pg_rewind would mix the source's
+        // control file and blocks with incompatible local blocks.
         if let difference = control.properties.differences(from: try DataProperties(askedOf: source)).first {
             throw Impossible(difference.text(on: plan.member.name, and: plan.source.member.name))
         }
@@ -63,6 +65,8 @@ struct Rewind {
         }
     }
 
+    /// Runs pg_rewind, which reaches the source through a `RewindFilter`.
+    ///
     /// - Returns: the lines of pg_rewind's output.
     private func runRewind(from source: Connection, isDryRun: Bool = false) throws -> [String] {
         try RewindFilter.serving(source, in: instance.runtimeDirectory) { filter in
@@ -77,9 +81,11 @@ struct Rewind {
         }
     }
 
-    // MARK: before anything is changed
+    // MARK: checks before the data is changed
 
-    /// pg_rewind relies on the control file, so that file must agree with the document.
+    /// Reads the local control file, and throws unless it shows a clean shutdown with the system identifier
+    /// and timeline that the plan expects. pg_rewind relies on the control file, so the file must agree with
+    /// the cluster's shared state, from which the plan was made.
     private func checkTarget() throws -> ControlData {
         let control = try ControlData.read(instance)
         guard control.systemIdentifier == plan.systemIdentifier else {
@@ -97,11 +103,12 @@ struct Rewind {
         return control
     }
 
-    /// Asks the source itself too, because pg_rewind finds nothing to do while the source has no checkpoint
-    /// on its timeline.
+    /// Throws unless the source reports that its last checkpoint is on its current timeline. Before that
+    /// checkpoint, pg_rewind wrongly reports that no rewind is required.
     private func checkCheckpoint(_ session: Connection) throws {
         var timeline = try checkpointTimeline(session)
-        // No beacon tells of the checkpoint of another site, and a failure would end in a clone.
+        // The source of a standby cluster is at another site, so no heartbeat announces its checkpoint. The
+        // rewind waits for the checkpoint here, because repeated failures would lead to a clone.
         while plan.source.isBorrowed, timeline < plan.source.timeline {
             try context.cancellation.check(doing)
             context.tell(.progress("waiting for the primary's first checkpoint on its new timeline"))
@@ -132,7 +139,9 @@ struct Rewind {
         return timeline
     }
 
-    /// A file that root has left among Postgres's at the source would end pg_rewind halfway.
+    /// Throws if the source's Postgres can't read one of the files that pg_rewind would copy, such as a file
+    /// that root has left there. An unreadable file would make pg_rewind fail after it has begun to change
+    /// the data.
     private func checkSourceFiles(_ session: Connection) throws {
         let question = SourceFiles.openingAll(major: session.version.major)
         do { try session.stream(question, until: context.cancellation) { _ in } } catch let error
@@ -142,9 +151,10 @@ struct Rewind {
         }
     }
 
-    /// Runs `pg_rewind --dry-run` and fetches the WAL segments that it misses.
+    /// Runs `pg_rewind --dry-run` until it succeeds, and fetches each WAL segment that it reports as missing.
     ///
-    /// The dry run is ended early, because it would fetch all that the real run does.
+    /// The dry run is stopped when it begins to copy files, because it would otherwise transfer as much data
+    /// as the real run.
     private func dryRun(_ fetcher: WALFetcher) throws {
         let fork = plan.divergence.fork
         for _ in 0..<WALFetcher.limit {
@@ -168,7 +178,9 @@ struct Rewind {
             "\(doing): more than \(WALFetcher.limit) WAL segments that the rewind needs were removed")
     }
 
-    /// The document decides where the timelines diverged. If pg_rewind disagrees, it is not run on the data.
+    /// Throws unless the output of the dry run confirms that a rewind is required and agrees with `fork`.
+    /// `fork` is the point where the timelines diverged according to the cluster's shared state, which is
+    /// authoritative. If pg_rewind disagrees, it is not run on the data.
     private func checkDivergence(_ output: String, _ fork: Position) throws {
         let pattern = #/servers diverged at WAL location ([0-9A-F]+\/[0-9A-F]+) on timeline (\d+)/#
         guard let match = output.firstMatch(of: pattern), let lsn = LSN(String(match.1)),
@@ -184,10 +196,11 @@ struct Rewind {
         message.firstMatch(of: #/could not open file ".*pg_wal\/([0-9A-F]{24})"/#).map { String($0.1) }
     }
 
-    // MARK: afterwards
+    // MARK: steps after pg_rewind
 
-    /// A failure from here on costs a clone, so a source that does not answer is waited for. The node cancels
-    /// the rewind when another member has become the primary.
+    /// Runs `step`, and retries it every second for as long as the source is unreachable. After pg_rewind has
+    /// run, a failure would force a clone, so waiting is cheaper. The agent cancels the rewind if another
+    /// member becomes the primary.
     private func outlastingOutages(_ step: () throws -> Void) throws {
         while true {
             do { return try step() } catch let error as PostgresError
@@ -210,7 +223,8 @@ struct Rewind {
                 "after pg_rewind, the data directory is not set up to recover to the primary's timeline "
                     + "\(plan.source.timeline)")
         }
-        // Timeline 1 has no history file. An adopted standby that was promoted is rewound to it.
+        // Timeline 1 has no history file. The source can still be on timeline 1, when an adopted standby that
+        // had been promoted is rewound.
         let history = context.wal.history(plan.source.timeline)
         guard let label = try? Files.readText(instance.data("backup_label")),
             let match = label.firstMatch(of: #/START WAL LOCATION: ([0-9A-F]+\/[0-9A-F]+)/#),
@@ -233,7 +247,8 @@ struct Rewind {
             if Files.exists("\(context.wal.path)/\(name)") { continue }
             context.tell(
                 .progress("\(((last + 1 - min(number, last)) * size).byteSize) of WAL are left to fetch"))
-            // A sibling may not have all of a recent segment yet.
+            // A segment written since the rewind began is fetched only from the primary, because the other
+            // standbys may not have all of it yet.
             try outlastingOutages {
                 try fetcher.fetch([name], from: number >= begin.bytes / size ? [plan.source] : nil)
             }
@@ -241,8 +256,8 @@ struct Rewind {
         try markAsReceived(before: last, segmentBytes: size)
     }
 
-    /// Marks whole segments as a walreceiver does. Without a mark, Postgres would archive them again after a
-    /// promotion.
+    /// Marks the complete WAL segments as archived (`.done`), as a walreceiver does. Without the marks,
+    /// Postgres would archive the segments again after a promotion.
     private func markAsReceived(before last: UInt64, segmentBytes: UInt64) throws {
         let marks = ArchiveMarks(context.wal)
         for name in try Files.list(context.wal.path)
@@ -252,9 +267,10 @@ struct Rewind {
     }
 
     private func becomeStandby() throws {
-        // Whatever happens from here on, this directory cannot start as a primary.
+        // With `standby.signal`, the directory cannot start as a primary, even if a later step fails.
         try Files.replaceDurably(instance.standbySignal, [])
-        // Replication slots hold on to WAL that was given up: pg_rewind has removed them.
+        // pg_rewind has removed the replication slots, which refer to WAL that was discarded. The slot copies
+        // that were fetched for the next start are removed too.
         try SlotFiles(instance: instance).discardFetched()
         try context.gate.close()
     }

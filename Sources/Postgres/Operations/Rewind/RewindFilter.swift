@@ -1,18 +1,21 @@
 internal import Glibc
 internal import Platform
 
-/// Stands between pg_rewind and its source, and hides the source's own files and its WAL segments.
+/// A proxy between pg_rewind and its source server. It hides the source's WAL segments, and all files in the
+/// source's data directory that do not belong to Postgres.
 ///
-/// pg_rewind lists and copies the whole data directory of its source and has no option against it: one
-/// `lost+found` or socket there ends it, a FIFO hangs it. So it connects to this unix socket instead. Each of
-/// its statements goes to the source as it is, except that `SourceFiles.listing` replaces the one that lists
-/// files.
+/// pg_rewind lists and copies the whole data directory of its source, and has no option to exclude files. A
+/// `lost+found` directory or a socket in that directory makes pg_rewind fail, and a FIFO makes it hang. So
+/// pg_rewind connects to the Unix socket of this proxy instead. The proxy forwards each statement unchanged,
+/// except that `SourceFiles.listing` replaces the statement that lists the files.
 ///
-/// `@unchecked Sendable`: after `serving` has begun, only the filter's thread touches it.
+/// The class is `@unchecked Sendable` because, once `serving` has started the proxy's thread, only that
+/// thread uses the mutable state.
 final class RewindFilter: @unchecked Sendable {
-    /// The port only names the socket.
+    /// The port number in the file name of the Unix socket. No TCP port is opened.
     private static let port = 1
-    /// pg_rewind asks for a thousand paths at a time.
+    /// The largest message that is accepted from pg_rewind, in bytes. pg_rewind asks for up to a thousand
+    /// paths in one message.
     private static let mostMessageBytes = 16 << 20
     private static let flushBytes = 64 << 10
 
@@ -25,7 +28,8 @@ final class RewindFilter: @unchecked Sendable {
 
     private init(_ source: Connection) { self.source = source }
 
-    /// Serves one connection while `body` runs, which gets the connection string.
+    /// Runs `body`, and meanwhile serves one connection on a Unix socket in `directory`. `body` receives the
+    /// connection string for that socket.
     static func serving<Result>(
         _ source: Connection, in directory: String, _ body: (String) throws -> Result
     ) throws -> Result {
@@ -50,14 +54,14 @@ final class RewindFilter: @unchecked Sendable {
             while client < 0 {
                 try wait(for: POLLIN, on: listener)
                 guard let (fd, _) = try Sockets.accept(listener) else { continue }
-                // No password is asked for.
+                // The proxy asks for no password, so it accepts only processes of the agent's own user.
                 if (try? Sockets.peerCredentials(fd).uid) == OwnUser.uid { client = fd } else { close(fd) }
             }
             try greet()
             while try answer(try read(1)[0], Fields(try readBody())) {}
         } catch {
-            // pg_rewind reports this like an error of the source. If pg_rewind is gone, the error no longer
-            // matters.
+            // The error is sent to pg_rewind, which reports it as an error of the source. If pg_rewind has
+            // already exited, the error no longer matters.
             let state = (error as? PostgresError)?.state?.code ?? "08006"
             put("E", Self.text("SERROR") + Self.text("C" + state) + Self.text("M\(error)") + [0])
             put("Z", Array("I".utf8))
@@ -77,7 +81,9 @@ final class RewindFilter: @unchecked Sendable {
         try ready()
     }
 
-    /// - Returns: whether more is to come.
+    /// Handles one protocol message from pg_rewind.
+    ///
+    /// - Returns: false if the message was Terminate, and true if more messages will follow.
     private func answer(_ kind: UInt8, _ message: Fields) throws -> Bool {
         var message = message
         switch Unicode.Scalar(kind) {
@@ -91,12 +97,12 @@ final class RewindFilter: @unchecked Sendable {
         case "B":
             _ = message.text()
             let statement = statements[message.text()] ?? ""
-            // pg_rewind sends all values as text.
+            // The parameter format codes are skipped, because pg_rewind sends all values as text.
             for _ in 0..<message.number(2) { _ = message.number(2) }
             let values = (0..<message.number(2)).map { _ in message.value() }
             bound = (statement, values, message.number(2) > 0 && message.number(2) == 1)
             put("2", [])
-        // The columns are described with the first row.
+        // Describe needs no answer here, because `run` sends the row description with the first result.
         case "D": break
         case "E": try run(bound.statement, bound.values, isBinary: bound.isBinary)
         case "S": try ready()
@@ -132,7 +138,8 @@ final class RewindFilter: @unchecked Sendable {
         if columns.isEmpty { return }
         var body = Self.number(columns.count, bytes: 2)
         for (name, type) in columns {
-            // The column belongs to no table, and its size and modifier are unspecified.
+            // In this RowDescription field, the table OID and column number are 0 (no table), and the type
+            // size and modifier are -1 (unspecified).
             body += Self.text(name) + Self.number(0, bytes: 6) + Self.number(Int(type))
             body += Self.number(-1, bytes: 6) + Self.number(isBinary ? 1 : 0, bytes: 2)
         }
@@ -154,7 +161,8 @@ final class RewindFilter: @unchecked Sendable {
         withUnsafeBytes(of: value.bigEndian) { Array($0[($0.count - bytes)...]) }
     }
 
-    /// The fields of a message, from its beginning. One that is too short yields empty ones.
+    /// Reads the fields of a protocol message one after another. If the message is too short, the missing
+    /// fields are read as empty or zero.
     private struct Fields {
         private var rest: ArraySlice<UInt8>
 

@@ -1,11 +1,12 @@
 internal import Platform
 internal import Supervision
 
-/// The directory that pg_rewind works in. It holds Postgres's files and nothing else, because pg_rewind
-/// overwrites or removes whatever it finds, and fails on what it may not.
+/// The temporary directory that pg_rewind uses as its target. It holds only Postgres's own files, because
+/// pg_rewind overwrites or removes every file that it finds, and fails on files that it has no permission to
+/// change.
 ///
-/// It lies in the data directory. WAL and tablespaces get a directory of the same name where they are, so
-/// files only change their names, on whichever disk they lie.
+/// The directory is inside the data directory. `pg_wal` and each tablespace get a subdirectory of the same
+/// name. So files are only renamed and never copied, whichever disk they are on.
 package struct RewindTarget {
     package static let name = "matriarch.rewinding"
 
@@ -14,11 +15,12 @@ package struct RewindTarget {
     package var path: String { instance.data(Self.name) }
     private var walRoom: String { instance.data("pg_wal/" + Self.name) }
     private var keptRoom: String { walRoom + "/kept" }
-    /// Hard links to the segments from before the fork, and what `WALPrefetch` has brought.
+    /// The directory of the WAL that must survive pg_rewind. It holds hard links to the segments from before
+    /// the point of divergence, and the segments that `WALPrefetch` has fetched.
     var keptWAL: WALDirectory { WALDirectory(keptRoom) }
 
-    /// Prepares the directory for a dry run, which needs only the control file and the WAL. The data stays as
-    /// it is.
+    /// Prepares the directory for `pg_rewind --dry-run`, which needs only the control file and the WAL. The
+    /// member's data is not changed.
     func prepareDryRun() throws {
         try makeEmpty()
         try Files.makeDirectory(path + "/global")
@@ -28,9 +30,10 @@ package struct RewindTarget {
         }
     }
 
-    /// Prepares the directory for the real run, still without data.
+    /// Prepares the directory for the real run of pg_rewind. The data is moved in later, by `lendData`.
     ///
-    /// pg_rewind removes the WAL, though replay starts in it. The WAL from before the fork is kept.
+    /// pg_rewind removes the local WAL, although replay must start in that WAL. So the segments before
+    /// `fork`, where the timelines diverged, are preserved in `keptWAL`.
     func prepare(keepingWALBefore fork: LSN, segmentBytes: UInt64) throws {
         try makeEmpty()
         for directory in [keptRoom, keptWAL.path] { try Files.makeDirectory(directory) }
@@ -40,7 +43,8 @@ package struct RewindTarget {
         }
     }
 
-    /// Moves the data here, runs `rewind`, and moves the data back. If that fails the data is of no use.
+    /// Moves Postgres's files into this directory, calls `rewind`, and moves the files back. If any of these
+    /// steps fails, the data is unusable.
     func lendData(to rewind: () throws -> Void) throws {
         let version = try DataDirectory.version(instance)
         let links = try PostgresFiles.names(in: instance.data("pg_tblspc"), as: "pg_tblspc").compactMap {
@@ -68,8 +72,9 @@ package struct RewindTarget {
         try PostgresFiles.move(from: path, to: instance.dataDirectory)
     }
 
-    /// Leaves in pg_wal the kept segments before the one with that number, and no others. Newer versions of
-    /// pg_rewind spare the segment of the fork, which ends with diverged WAL.
+    /// Replaces all segments in `pg_wal` with the segments from `keptWAL` whose number is below `last`. The
+    /// existing segments must go, because newer versions of pg_rewind keep the segment in which the timelines
+    /// diverged, and that segment ends with diverged WAL.
     func returnKeptWAL(before last: UInt64, segmentBytes: UInt64) throws {
         for name in try Files.list(instance.data("pg_wal")) where WALNames.timeline(ofSegment: name) != nil {
             try Files.removeDurably(instance.data("pg_wal/" + name))
@@ -84,7 +89,8 @@ package struct RewindTarget {
         try Files.syncDirectory(instance.data("pg_wal"))
     }
 
-    /// Removes the directory and its content, which is worthless unless `lendData` is under way.
+    /// Removes the directory and its content. This must not be called while `lendData` runs; at any other
+    /// time the content is not needed.
     package func remove() throws {
         for space in try Tablespace.linked(from: path) { try Files.removeTree(space.rewinding) }
         try Files.removeTree(walRoom)

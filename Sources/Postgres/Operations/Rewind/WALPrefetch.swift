@@ -1,19 +1,20 @@
 internal import Platform
 internal import Supervision
 
-/// Fetches the source's complete WAL segments while pg_rewind copies the data. A segment that it misses is
-/// fetched afterwards, where a failure counts.
+/// Fetches the primary's complete WAL segments in the background while pg_rewind copies the data. A failure
+/// here is only logged, because the rewind fetches any missing segment after pg_rewind has finished.
 struct WALPrefetch: Sendable {
     let instance: PostgresInstance
     let plan: RewindPlan
     let segmentBytes: UInt64
     let renewal: LoginRenewal
 
-    /// pg_rewind has not removed the diverged WAL yet, and must not run out of space.
+    /// The disk space, in bytes, that prefetching leaves free. The diverged WAL is still on the disk at this
+    /// time, and pg_rewind must not run out of space.
     private static let spareBytes: UInt64 = 1 << 30
     private static let pollInterval = Duration.milliseconds(50)
 
-    /// Fetches on another thread until `body` ends.
+    /// Runs `body`, and fetches segments on another thread until `body` returns.
     func during(_ body: () throws -> Void) throws {
         let stop = Cancellation()
         var thread: Thread?

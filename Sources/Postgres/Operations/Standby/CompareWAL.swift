@@ -1,17 +1,21 @@
 internal import Platform
 internal import Supervision
 
-/// Compares the local WAL with another server's by content (protocol: Comparing histories).
+/// Compares the local WAL with another server's WAL byte by byte, to find out how much history the two share
+/// (protocol: Comparing histories).
 ///
-/// The server's WAL is read by the replication protocol, so any role that may stream can do this, also at a
-/// server that Matriarch does not manage.
+/// The other server's WAL is read through the replication protocol. So the comparison works with any role
+/// that may stream WAL, even on a server that Matriarch does not manage.
 struct CompareWAL {
+    /// The position where the local WAL ends.
     let own: Position
     let context: OperationContext
 
-    /// So much WAL before a position is compared. It is what a walsender sends in one message.
+    /// The most bytes of one segment that are compared before a position. A walsender sends this much WAL in
+    /// one message.
     private static let mostBytes: UInt64 = 128 << 10
-    /// When a segment has less than this before the position, the segment before it is compared too.
+    /// The least number of bytes to compare. If a segment has less WAL than this before the position, the
+    /// previous segment is compared too.
     private static let leastBytes: UInt64 = 8 << 10
     private static let timeout = Duration.seconds(15)
 
@@ -26,7 +30,10 @@ struct CompareWAL {
             with: answer, history: try answer.session.timelineHistory(of: answer.server.position.timeline))
     }
 
-    /// - Parameter history: that of the server's timeline. The answer's session can't be used afterwards.
+    /// Compares the local WAL with the WAL of the server that gave `answer`. The session in `answer` can't be
+    /// used afterwards.
+    ///
+    /// - Parameter history: the history of the other server's current timeline.
     func run(with answer: SurveySource.Answer, history theirs: TimelineHistory) throws -> WALComparison {
         let size = try ControlData.read(context.instance).segmentBytes
         let ours = context.wal.history(own.timeline) ?? TimelineHistory(parsing: "")
@@ -56,7 +63,8 @@ struct CompareWAL {
         }
     }
 
-    /// The last local WAL before `upper` within one segment; nil when that segment is not here.
+    /// Returns the local WAL that immediately precedes the LSN `upper`, limited to one segment and to
+    /// `mostBytes`. The result is nil if this member does not have that segment.
     private func ownBytes(before upper: UInt64, _ history: TimelineHistory, _ size: UInt64) throws
         -> (range: Range<UInt64>, bytes: [UInt8])?
     {
@@ -66,7 +74,8 @@ struct CompareWAL {
         let name = WALNames.segment(LSN(number * size), timeline: timeline, segmentBytes: size)
         let path = "\(context.wal.path)/\(name)"
         guard Files.exists(path) else { return nil }
-        // A switched segment ends with zeros, which are the same in every history.
+        // After a WAL switch, the rest of a segment is zeros, which would match any other history. So at a
+        // segment boundary the comparison stops at the end of the segment's last record.
         let files = WALEnd(wal: context.wal, timeline: timeline, segmentBytes: size)
         guard let end = upper % size == 0 ? try files.read(inSegment: number)?.bytes : upper else {
             return nil

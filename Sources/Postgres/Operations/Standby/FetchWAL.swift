@@ -2,8 +2,8 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// Gives a running standby the next segments of the history from the backup repository or the primary
-/// (docs/internals/rejoin.md: Clones from the repository).
+/// Copies the next WAL segments that a running standby needs into its `pg_wal`, from the backup repository or
+/// from the primary (docs/internals/rejoin.md: Clones from the repository).
 struct FetchWAL {
     let plan: WALFetchPlan
     let context: OperationContext
@@ -12,6 +12,7 @@ struct FetchWAL {
     private static let replayTimeout = Duration.seconds(15)
     private let doing = "fetching WAL"
 
+    /// Whether the segments must come from the backup repository instead of from the primary.
     private var isArchived: Bool { plan.end.lsn < plan.oldest || plan.newest == nil }
 
     func run() throws {
@@ -24,7 +25,8 @@ struct FetchWAL {
             repositories: plan.policies,
             systemIdentifier: control.systemIdentifier, segmentBytes: control.segmentBytes,
             cancellation: context.cancellation)
-        // The segment in which the local WAL ends may bring nothing new.
+        // The first segment is the one in which the local WAL ends, and may contain nothing new. So a fetch
+        // counts as successful only if it gets a second segment too.
         let names = try names(size: control.segmentBytes)
         guard !names.isEmpty else {
             throw PostgresError.refused(
@@ -35,7 +37,8 @@ struct FetchWAL {
             throw PostgresError.refused(doing, lack.description)
         }
         guard isArchived else {
-            // As a walreceiver does, or Postgres would archive them again after a promotion.
+            // The segments are marked as archived, as a walreceiver would mark them. Otherwise Postgres would
+            // archive them again after a promotion.
             for name in names where try fetcher.holds(name) { try ArchiveMarks(context.wal).addDone(name) }
             return
         }
@@ -57,8 +60,11 @@ struct FetchWAL {
         }
     }
 
-    /// Each segment has the timeline that owns it in the primary's history, so no abandoned WAL comes. The
-    /// last from a repository is the primary's oldest, since a record may go on in it.
+    /// Returns the names of the segments to fetch now. Each name has the timeline that the primary's history
+    /// gives to that segment, so WAL of an abandoned timeline is never fetched.
+    ///
+    /// A fetch from a repository goes up to and includes the primary's oldest segment, because a record from
+    /// the previous segment may continue in that segment.
     private func names(size: UInt64) throws -> [String] {
         let room = min(Self.roundBytes, try Files.freeBytes(at: context.wal.path) / 4)
         let first = plan.end.lsn.bytes / size
@@ -73,7 +79,8 @@ struct FetchWAL {
     private func fetchHistories() throws {
         guard plan.end.timeline < plan.source.timeline else { return }
         let session = try context.openSession(at: plan.source)
-        // The newest comes first: Postgres looks only as far as the sequence is unbroken.
+        // The newest history file is written first. Postgres stops searching at the first missing history
+        // file, so it sees none of the new timelines until all files are present.
         for timeline in (plan.end.timeline + 1...plan.source.timeline).reversed() {
             let name = WALNames.history(timeline)
             let bytes = try LinkedSettings.bytes(of: "pg_wal/\(name)", at: session)

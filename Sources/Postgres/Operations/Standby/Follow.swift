@@ -2,17 +2,22 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// Makes a running standby stream from an upstream (protocol: Rejoining).
+/// Makes a running standby stream WAL from an upstream server (protocol: Rejoining). To do so, it opens the
+/// `Gate`: it writes the libpq service file without which the walreceiver cannot connect.
 struct Follow {
     let upstream: Upstream
 
-    /// How long to wait for streaming to begin. After that the report shows that it has not.
+    /// How long to wait for streaming to begin. A timeout is not an error: the status report after the
+    /// operation shows that the standby is not streaming.
     private static let streamTimeout = Duration.milliseconds(250)
-    /// How long the service file holds a former password, if streaming does not begin sooner.
+    /// The longest time for which the service file holds an earlier replication password. The newest password
+    /// is written back sooner if streaming begins.
     private static let formerPasswordTimeout = Duration.seconds(2)
-    /// How long to wait for the first segment of a new timeline. A later one is zero-filled like any other.
+    /// How long to wait, with `wal_init_zero` off, for the first segment of a new timeline. If the segment is
+    /// created later, Postgres fills it with zeros as usual.
     private static let segmentTimeout = Duration.milliseconds(500)
-    /// The time for Postgres to read the longest partial record, a gigabyte, several times.
+    /// How long to wait for replay that may be reading a partial record at the end of the WAL. This is enough
+    /// for Postgres to read the longest possible record, one gigabyte, several times.
     private static let pieceTimeout = Duration.seconds(15)
 
     func run(in context: OperationContext) throws {
@@ -26,13 +31,15 @@ struct Follow {
                     + "pg_wal, so that this standby follows the upstream server's timeline")
         }
         let before = try? Files.readText(context.gate.serviceFile)
-        // Clients of a new primary wait while its standbys make the first segment of its timeline.
+        // Clients of a new primary wait while its standbys create the first segment of the new timeline. That
+        // segment is created faster as a sparse file, with `wal_init_zero` off.
         let isSparse =
             try !context.wal.hasSegment(of: upstream.timeline) && SparseSegments.fit(in: context.wal)
         try context.gate.open(to: upstream, isSparse: isSparse)
         let after = try Files.readText(context.gate.serviceFile)
         if let before, Gate.identity(of: before) != Gate.identity(of: after) {
-            // Postgres sees no change in its settings: the old stream must be ended for it.
+            // The upstream has changed only in the service file, so Postgres sees no change in its settings.
+            // The walreceiver must be terminated to make Postgres reconnect.
             try postmaster.endWALReceivers()
         }
         try postmaster.signal(SIGHUP)
@@ -47,8 +54,11 @@ struct Follow {
         try begun.get()
     }
 
-    /// Waits a moment for the stream. While a rotation spreads, it throws unless the stream runs or the
-    /// source accepts the newest password, so that the order is repeated.
+    /// Waits briefly for streaming to begin.
+    ///
+    /// After the replication password was changed, the upstream may still expect an earlier password, which
+    /// is then tried. In that case the method throws unless streaming begins, so that the agent repeats the
+    /// operation.
     private func awaitStream(isSparse: Bool, in context: OperationContext) throws {
         let streams = { context.statusQuery.look()?.streaming == true }
         var password = upstream.password
@@ -64,7 +74,8 @@ struct Follow {
         former.password = password
         try context.gate.open(to: former, isSparse: isSparse)
         wait(upTo: Self.formerPasswordTimeout, in: context, until: streams)
-        // By the walreceiver's next connection the source may have replayed the newest password.
+        // The newest password is written back, because the upstream may have replayed the password change by
+        // the time the walreceiver next connects.
         try context.gate.open(to: upstream, isSparse: isSparse)
         guard streams() else {
             throw PostgresError(
@@ -82,17 +93,19 @@ struct Follow {
         }
     }
 
-    /// Gives replay a moment to finish while the gate is closed.
+    /// Waits briefly for replay to finish while the gate is closed (the standby receives no WAL), and
+    /// terminates sessions that block replay. Returns the last status report.
     ///
-    /// Only the startup process starts a walreceiver. A query that blocks it would keep the new upstream out
-    /// for as long as `max_standby_streaming_delay` allows.
+    /// Only the startup process starts a walreceiver. A query that blocks the startup process would delay the
+    /// connection to the new upstream for as long as `max_standby_streaming_delay` allows.
     private func awaitReplay(in context: OperationContext) throws -> PostgresReport? {
         var report = context.statusQuery.look()
         var nextSweep = BootClock.now()
         let (brief, long) = (Deadline.after(.seconds(1)), Deadline.after(Self.pieceTimeout))
         let first = report?.replayed
         while report?.gate == .closed, report?.hasReplayedAll != true {
-            // A standby with a backlog makes progress, and one that is delayed on purpose reports that.
+            // The long timeout applies only if replay may be stuck reading a partial record. That is not so
+            // if replay makes progress, or if the report shows that replay is delayed on purpose.
             let mayReadAPiece = first != nil && report?.replayed == first && report?.unpromotable == nil
             if (mayReadAPiece ? long : brief).isPast { break }
             try context.cancellation.check("waiting for replay")
@@ -103,8 +116,11 @@ struct Follow {
         return report
     }
 
-    /// Whether the upstream's history has the next record. A standby that lags nearly always ends amid one,
-    /// and its restart would replay all WAL since the last restartpoint.
+    /// Whether the upstream's history continues the local timeline beyond `end`, so that the upstream can
+    /// send the rest of the partial record.
+    ///
+    /// The WAL of a lagging standby nearly always ends in the middle of a record. This check avoids a
+    /// needless restart of such a standby, which would replay all WAL since the last restartpoint.
     private func goesOn(after end: Position, in context: OperationContext) -> Bool {
         do {
             let session = try upstream.replicationSession(from: context.instance, until: context.deadline)
@@ -116,11 +132,12 @@ struct Follow {
         }
     }
 
-    /// Cuts a partial record off the end of the WAL. Postgres keeps what it has read of the record, so it
-    /// must be restarted.
+    /// Removes a partial record from the end of the local WAL if the upstream's newer timeline does not
+    /// contain the rest of the record. Postgres keeps the part that it has read in memory, so Postgres is
+    /// restarted.
     private func cutBegunRecord(in context: OperationContext) throws {
         guard let report = try awaitReplay(in: context), report.state == .standby, report.hasReplayedAll,
-            // The report cannot show this for a standby that refuses connections.
+            // If the standby refuses connections, the report cannot show whether it has a partial record.
             report.begunRecordEnd != nil || ClosedStandby(instance: context.instance).end != nil,
             let settled = report.settled, settled.timeline < upstream.timeline, let whole = report.replayed
         else { return }

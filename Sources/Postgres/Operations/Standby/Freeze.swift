@@ -2,10 +2,12 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// Stops a standby from receiving WAL and waits until its position is settled (protocol: Freeze).
+/// Stops a standby from receiving WAL, and waits until the end of its WAL is known and can no longer move
+/// (protocol: Freeze). A failover freezes the standbys so that it can compare their positions.
 struct Freeze {
     func run(in context: OperationContext) throws {
-        // If the gate is shut already, the purpose of this freeze is to unblock replay.
+        // If the walreceiver's service file is already gone (the gate is shut), the standby receives no WAL
+        // anyway. The purpose of this freeze is then to terminate sessions that block replay.
         let wasShut = !context.gate.hasService
         try context.gate.shut()
         if try context.guardEndpoint.state().postmaster == nil { return try context.gate.closeSettings() }
@@ -27,7 +29,8 @@ struct Freeze {
         }
     }
 
-    /// A standby that refuses connections cannot be queried, so it is stopped and its control file is read.
+    /// Finds the end of the WAL of a standby that refuses connections and so cannot be queried. The method
+    /// stops Postgres, reads the position from the control file, and starts Postgres again.
     private func readWALEnd(in context: OperationContext) throws {
         try Shutdown(context: context).stop(Shutdown.restartTimeout)
         let closed = ClosedStandby(instance: context.instance)

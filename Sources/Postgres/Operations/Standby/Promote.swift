@@ -3,11 +3,13 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// Promotes a frozen standby to the timeline that was reserved for it (protocol: Promotion).
+/// Promotes a standby to the timeline that the cluster has reserved for it (protocol: Promotion). The standby
+/// must be frozen, which means that it has stopped receiving WAL.
 struct Promote {
     let plan: PromotionPlan
 
-    /// This timeout counts only time without replay progress, so a long backlog may take longer.
+    /// The longest time that a promotion may go without replay progress. A promotion with a long replay
+    /// backlog may take longer in total.
     private static let promotionTimeout = Timings.promoteTimeout
     private static let progressInterval = Duration.seconds(1)
 
@@ -20,7 +22,8 @@ struct Promote {
                 "this member must not run a primary yet, because it has no lease (the time-limited "
                     + "permission that a majority of the voters gives to the leader)")
         }
-        // A promotion can stall for one of Postgres' pauses between its attempts to get WAL.
+        // `wal_retrieve_retry_interval` is reset to its short value, because a promotion can stall for one
+        // such interval while Postgres sleeps between attempts to get WAL.
         if try context.gate.retryQuickly() { try Postmaster.find(context.instance)?.signal(SIGHUP) }
         let report = OperationContext.report(by: context.statusQuery)
         if report.state == .standby, ClosedStandby(instance: context.instance).end != nil,
@@ -55,7 +58,8 @@ struct Promote {
         return try promoted(session, in: context)
     }
 
-    /// Promotes a standby that refuses connections, by the file and signal that pg_ctl uses.
+    /// Promotes a standby that refuses connections. Like `pg_ctl promote`, the method creates the `promote`
+    /// file and sends SIGUSR1 to the postmaster.
     private func promoteUnseen(_ doing: String, in context: OperationContext) throws -> PostgresOutcome.Result
     {
         let instance = context.instance
@@ -88,8 +92,9 @@ struct Promote {
         return try promoted(session, in: context)
     }
 
-    /// The server must be unable to acknowledge commits before it can write. Its own synchronous standbys are
-    /// set after the promotion.
+    /// Throws unless `synchronous_standby_names` is the placeholder, a name that no standby has. The
+    /// placeholder blocks all commits after the promotion, until the agent has set the real synchronous
+    /// standbys. Without it, the new primary could acknowledge a commit that no standby has.
     private func checkPlaceholder(_ session: Connection, _ doing: String) throws {
         let syncStandbys = try session.query(
             "select current_setting('synchronous_standby_names')", until: .after(.seconds(5))
@@ -105,7 +110,8 @@ struct Promote {
         }
     }
 
-    /// Waits for the promotion. Postgres first replays all received WAL, which may have been acknowledged.
+    /// Waits until Postgres has left recovery, and reports the progress of replay. Postgres first replays all
+    /// WAL that it has received, because that WAL may contain acknowledged commits.
     private func awaitPromotion(
         _ session: Connection, from end: LSN, _ doing: String, in context: OperationContext
     ) throws {
@@ -132,7 +138,8 @@ struct Promote {
         if isPromoted == nil { throw PostgresError(.timedOut, doing) }
     }
 
-    /// Reads from Postgres's own history file which timeline the server is on and where it left its parent.
+    /// Returns the result of a completed promotion: the timeline that the server is on, and the LSN at which
+    /// that timeline began. The LSN comes from the history file that Postgres wrote.
     private func promoted(_ session: Connection, in context: OperationContext) throws
         -> PostgresOutcome.Result
     {

@@ -1,19 +1,21 @@
 internal import Platform
 internal import Supervision
 
-/// What freezing, following and promoting all do to a running standby.
+/// The steps on a running standby that the operations `Freeze`, `Follow` and `Promote` share.
 struct RunningStandby {
     let context: OperationContext
 
     private var instance: PostgresInstance { context.instance }
 
-    /// How long replay of received WAL is awaited. After that the report says that the position is not
-    /// settled.
+    /// How long a freeze waits for the standby's WAL position to become final, which may need replay of the
+    /// received WAL. After a timeout, the status report shows that the position is not final yet.
     static let settleTimeout = Duration.seconds(1)
-    /// A session that came in meanwhile may hold up replay as well.
+    /// The interval at which client sessions are terminated again, because a session that has connected in
+    /// the meantime may block replay too.
     static let sessionTimeout = Duration.milliseconds(200)
 
-    /// Returns the postmaster of the running standby, as the guard reports it.
+    /// Returns the postmaster of the local standby, as reported by the guard (the parent process of
+    /// Postgres). Throws if Postgres is not running, or is running as a primary.
     func standbyPostmaster(_ doing: String) throws -> Postmaster {
         guard let pid = try context.guardEndpoint.state().postmaster else {
             throw PostgresError.refused(doing, "Postgres is not running")
@@ -29,14 +31,16 @@ struct RunningStandby {
         return postmaster
     }
 
-    /// Ends all client sessions when one of them holds replay up.
+    /// Terminates all client sessions if `report` shows that a session blocks replay and the time `nextSweep`
+    /// has passed.
     func clearReplay(_ report: PostgresReport?, _ nextSweep: inout Instant) throws {
         guard report?.isReplayHeldUp == true, nextSweep.isPast else { return }
         try endClientSessions(try context.statusQuery.connected(until: .after(Self.settleTimeout)))
         nextSweep = Deadline.after(Self.sessionTimeout)
     }
 
-    /// A query that conflicts with replay would hold it up until it ends, and a promotion with it.
+    /// Terminates all client sessions except the agent's own. A query that conflicts with recovery would
+    /// otherwise block replay, and thus a promotion, until the query ends.
     func endClientSessions(_ session: Connection) throws {
         _ = try session.query(
             """

@@ -1,14 +1,15 @@
 internal import Platform
 internal import Supervision
 
-/// Starts the postmaster through the guard, for primaries and standbys alike.
+/// Starts Postgres, as a primary or as a standby. The postmaster is started by the guard, the program that is
+/// the parent process of Postgres.
 struct Launcher {
     let context: OperationContext
 
     private var instance: PostgresInstance { context.instance }
 
-    /// A start is over when Postgres accepts sessions, or after this time in recovery, when the poller
-    /// reports on it.
+    /// How long a start waits for Postgres to accept sessions. If Postgres is still in recovery after this
+    /// time, the start counts as successful, and `PostgresPoller` reports the further progress.
     private static let startTimeout = Duration.seconds(3)
     private static let refusalPause = Duration.milliseconds(100)
 
@@ -23,14 +24,14 @@ struct Launcher {
         if !Files.isDirectory(instance.socketDirectory) { try Files.makeDirectory(instance.socketDirectory) }
     }
 
-    /// Starts a standby that was just stopped, with unchanged settings.
+    /// Restarts a standby that was just stopped, without rewriting its settings.
     func startAgain() throws { try start(after: try ControlData.read(instance)) }
 
-    /// Starts with the cluster's settings, or with the last proven ones if Postgres does not start with
-    /// those.
+    /// Starts Postgres with the current cluster-wide settings. If that fails, and Postgres has never run with
+    /// these settings, the method retries with the last cluster-wide settings that worked.
     ///
-    /// - Parameter control: the control data of a standby, whose settings must follow its WAL; nil for a
-    ///   primary.
+    /// - Parameter control: the control data of a standby, which gives the minimum values of settings such as
+    ///   `max_connections`. It is nil for a primary.
     func start(after control: ControlData?) throws {
         let shared = ClusterSettingsFile(instance: instance)
         try shared.forgetRefusal()
@@ -45,12 +46,14 @@ struct Launcher {
         if isUp { try shared.prove() }
     }
 
-    /// The names of all settings that are read at a start only.
+    /// Returns the names of all settings that only a restart of Postgres can change.
     private func restartSettings() throws -> [String] {
         let question = "select lower(name) from pg_settings where context = 'postmaster'"
         return try context.openSession().query(question, until: context.deadline).firstColumn
     }
 
+    /// Starts the postmaster and waits up to `startTimeout`. Throws with the reason if Postgres exits.
+    ///
     /// - Returns: whether Postgres accepts sessions already.
     private func launch(after control: ControlData?) throws -> Bool {
         let overrides = try StartSettings(context: context).overrides(standbyAfter: control)
@@ -71,13 +74,15 @@ struct Launcher {
         let deadline = Deadline.after(Self.startTimeout)
         while !deadline.isPast, !context.cancellation.isCancelled {
             guard let entry = ProcessTable.entry(pid), entry.state != "Z" else { break }
-            // Postgres forks for each session that it refuses.
+            // A connection is tried only once `postmaster.pid` shows that Postgres is ready, because Postgres
+            // forks a process even for a connection that it refuses.
             let file = PostmasterFile(in: instance.dataDirectory)
             let isReady = file?.pid == pid && file?.isReady == true
             if isReady, context.acceptsSessions() { return true }
             Deadline.pause(isReady ? Self.refusalPause : OperationContext.startPollInterval.lowerBound)
         }
-        // Reaping may take the guard a moment longer than dying took Postgres.
+        // The process table is checked as well as the guard, because the guard may not have reaped a dead
+        // postmaster yet.
         let isDead = ProcessTable.entry(pid).map { $0.state == "Z" } ?? true
         if try isDead || context.guardEndpoint.state().postmaster == nil {
             try context.guardEndpoint.awaitDeath(within: Shutdown.killTimeout)
@@ -86,7 +91,8 @@ struct Launcher {
         return false
     }
 
-    /// Removes what a rewind left, and moves the WAL to `wal_directory`.
+    /// Prepares the files for a start: terminates leftover archive workers, moves the WAL to `wal_directory`,
+    /// and removes the temporary directory of a rewind.
     private func settleFiles() throws {
         try instance.endArchiveWorkers()
         if let message = try WALStorage(instance: instance).settle() { context.note(message) }

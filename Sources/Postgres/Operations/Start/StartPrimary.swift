@@ -1,7 +1,8 @@
 internal import Platform
 internal import Supervision
 
-/// Starts Postgres as the primary, under an armed guard.
+/// Starts Postgres as the primary. The guard, which is the parent process of Postgres, must already be armed:
+/// it must have the time-limited permission (the lease) to run a primary.
 struct StartPrimary {
     let configuration: ManagedConfiguration
 
@@ -26,13 +27,15 @@ struct StartPrimary {
         try ClosedStandby(instance: instance).forget()
         try Launcher(context: context).prepareStart(configuration)
         for name in ["standby.signal", "recovery.signal"] { try Files.removeDurably(instance.data(name)) }
-        // Clones may be taken from now on, and they must not get these.
+        // The saved access rules of an adopted data directory are removed now. Other members may clone this
+        // primary once it runs, and the clones must not contain those files.
         for path in PostgresInstance.adoptedAccessFiles(in: instance.dataDirectory) where Files.exists(path) {
             try Files.removeDurably(path)
         }
         try Files.removeDurably(instance.adoptedMarker)
         try Launcher(context: context).start(after: nil)
-        // The cluster knows this database now, so it is no longer the leftover of a bootstrap attempt.
+        // The data now belongs to the cluster. With the marker, a later bootstrap would take the data for the
+        // leftover of a failed attempt.
         try Files.removeDurably(instance.bootstrapMarker)
     }
 }

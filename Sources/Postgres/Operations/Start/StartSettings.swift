@@ -1,13 +1,15 @@
 internal import Config
 internal import Platform
 
-/// Works out the settings that only a start can change (docs/internals/settings.md).
+/// Computes the settings that the agent overrides on the command line when it starts Postgres, such as
+/// `max_connections` and `wal_level` (docs/internals/settings.md).
 struct StartSettings {
     let context: OperationContext
 
     private var instance: PostgresInstance { context.instance }
 
-    /// Postgres' own values of the sizes that a standby must match, which a test compares.
+    /// Returns Postgres's built-in defaults for the size settings, such as `max_connections`, that the agent
+    /// may have to raise at a start. A test compares these values with a real server's.
     static func defaultSizes(of version: PostgresVersion) -> [String: Int] {
         [
             "max_connections": 100, "max_worker_processes": 8, "max_wal_senders": 10,
@@ -16,18 +18,23 @@ struct StartSettings {
         ]
     }
 
-    /// Returns the settings that must differ from the user's own values.
+    /// Returns the names and values of the settings that must override the user's configuration at this
+    /// start.
     ///
-    /// - Parameter control: nil for a primary.
+    /// - Parameter control: the control data of a standby, or nil for a primary.
     func overrides(standbyAfter control: ControlData?) throws -> [(String, String)] {
-        // This also has Postgres check all files, so the sizes can be read from them without a process each.
+        // This call also makes Postgres validate all configuration files. The size settings can then be
+        // parsed from the files directly, without running `postgres -C` for each setting.
         let level = try settingAtStart("wal_level")
         let hold = control == nil ? [] : ReplayPause(instance: instance).startSettings
         return try startSizes(standbyAfter: control) + (level == "logical" ? [] : walLevel()) + hold
     }
 
-    /// A standby refuses to start with less than its WAL was written with, so it gets those values. The order
-    /// in which a setting is changed on the members then does not matter.
+    /// Returns the size settings, such as `max_connections`, that must be raised above the user's values.
+    ///
+    /// A standby refuses to start with lower values than the primary had when it wrote the WAL, so the
+    /// standby gets the primary's values. An operator can therefore change such a setting on the members in
+    /// any order.
     private func startSizes(standbyAfter control: ControlData?) throws -> [(String, String)] {
         let least = try leastSizes(control ?? ControlData.read(instance))
         var sizes: [(String, String)] = []
@@ -47,7 +54,8 @@ struct StartSettings {
     }
 
     private func leastSizes(_ control: ControlData) throws -> [String: Int] {
-        // More walsenders at a primary restart each standby, so a cluster that began with few keeps them.
+        // Raising `max_wal_senders` on the primary forces every standby to restart. So a cluster that was
+        // created with the lower minimum keeps that minimum.
         let isAmple =
             Files.exists(instance.bootstrapMarker)
             || control.required["max_wal_senders"] ?? 0 >= ManagedSettings.walSenders
@@ -55,7 +63,7 @@ struct StartSettings {
         return [
             "max_wal_senders": kept.number("max_wal_senders")
                 ?? (isAmple ? ManagedSettings.walSenders : ManagedSettings.fewWALSenders),
-            // Postgres does not start with more slots on disk than it may have.
+            // Postgres does not start if it has more slots on disk than `max_replication_slots` allows.
             "max_replication_slots": max(
                 kept.number("max_replication_slots") ?? ManagedSettings.slots,
                 try Files.list(instance.data("pg_replslot")).count),
@@ -69,7 +77,9 @@ struct StartSettings {
             .flatMap { try SettingLine.flattened(try SettingLine.all(in: $0), of: $0) }.values
     }
 
-    /// Postgres is asked for any value but a plain number: it also takes `010`, `0x10` and `1e2`.
+    /// Returns the numeric value of the setting `name`, whose text in the configuration files is `filed` (nil
+    /// if the files do not set it). Postgres also accepts forms such as `010`, `0x10` and `1e2`, so anything
+    /// but a plain decimal number is evaluated by `postgres -C`.
     private func size(_ name: String, filedAs filed: String?) throws -> Int {
         if filed == nil, let size = Self.defaultSizes(of: instance.version)[name] { return size }
         if let filed, let size = Int(filed), String(size) == filed { return size }
@@ -80,7 +90,8 @@ struct StartSettings {
         return size
     }
 
-    /// The value that Postgres would start with now.
+    /// Returns the value that the setting `name` would have if Postgres started now, as `postgres -C` reports
+    /// it.
     func settingAtStart(_ name: String) throws -> String {
         let arguments = try ["-D", instance.dataDirectory] + context.settings.arguments + ["-C", name]
         do {
@@ -90,7 +101,9 @@ struct StartSettings {
         }
     }
 
-    /// With a logical slot Postgres before 19 starts only with `logical`. Standbys need more than `minimal`.
+    /// Returns the override of `wal_level` for a user who has not set `logical`. The level is normally
+    /// `replica`, because standbys need more than `minimal`. It is `logical` if a logical slot exists and
+    /// Postgres is older than 19, because Postgres would not start otherwise.
     private func walLevel() throws -> [(String, String)] {
         let slots = try SlotFiles(instance: instance).present().filter(\.isLogical).map(\.name)
         if slots.isEmpty || instance.version.has(.logicalDecodingOnDemand) {

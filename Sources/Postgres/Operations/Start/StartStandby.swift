@@ -1,7 +1,8 @@
 internal import Platform
 internal import Supervision
 
-/// Starts Postgres as a standby with a closed gate, so that it receives no WAL yet.
+/// Starts Postgres as a standby that receives no WAL yet. Its walreceiver cannot connect until the `Follow`
+/// operation opens the `Gate`.
 struct StartStandby {
     let configuration: ManagedConfiguration
 
@@ -21,11 +22,13 @@ struct StartStandby {
                     + "primary. Possible causes: somebody promoted Postgres by hand, or removed the file")
         }
         try context.gate.close()
-        // Somebody may have changed the directory since.
+        // The recorded end of the WAL is discarded, because somebody may have changed the data directory
+        // while Postgres was stopped.
         try ClosedStandby(instance: instance).forget()
         try Files.removeDurably(instance.data("recovery.signal"))
         try Files.replaceDurably(instance.standbySignal, [])
-        // The state file has what the agent needs of the history of adopted data.
+        // The marker of adopted data can go, because the agent's state file already has all that the agent
+        // needs to know about that data's history.
         try Files.removeDurably(instance.adoptedMarker)
         try Launcher(context: context).prepareStart(configuration)
         let control = try ControlData.read(instance)

@@ -4,21 +4,24 @@ internal import Supervision
 
 /// Finds out why Postgres does not start (docs/internals/postgres.md: Failed starts).
 ///
-/// The agent cannot read the server log, so the start is repeated with the server log in a file.
+/// The agent cannot read the normal server log, so it repeats the start with the server log redirected to a
+/// file.
 struct TrialStart {
     let context: OperationContext
 
     private var instance: PostgresInstance { context.instance }
 
-    /// The time for replay to reach the record at which it fails.
+    /// How long the trial start may run, which gives replay time to reach a WAL record that makes it fail.
     private static let trialTimeout = Duration.seconds(30)
     private static let unknownReason =
         "the cause is unknown, since a test start of Postgres printed no error message: see the server log"
     private static let serverLogLimit = 4 << 20
-    /// Each line begins with the kind of its process.
+    /// The logging settings for the trial start. Each log line begins with the backend type of its process,
+    /// which `fatalMessage` relies on.
     private static let logging = PrivateServer.messages + [("log_line_prefix", "%b: ")]
 
-    /// Builds the error for a Postgres that ended right after its start.
+    /// Returns the error to report for a Postgres that exited right after its start. The cause is either a
+    /// port that is in use, or the message from a trial start.
     func startFailure(_ arguments: [String], standby: Bool) throws -> PostgresError {
         let taken = takenPort.map { "another process listens on \($0) (ss -ltnp shows it)" }
         let message = try taken ?? trialStart(arguments, standby: standby)
@@ -26,9 +29,9 @@ struct TrialStart {
             "starting Postgres", "Postgres exited at startup: \(message ?? Self.unknownReason)")
     }
 
-    /// Starts Postgres, and stops it again if it comes up.
+    /// Starts Postgres with its log in a file, and stops Postgres again if the start succeeds.
     ///
-    /// - Returns: the message with which Postgres ended; nil when it came up.
+    /// - Returns: the error message with which Postgres exited, or nil if Postgres kept running.
     func trialStart(_ arguments: [String], standby: Bool) throws -> String? {
         let serverLog = instance.runtimeDirectory + "/trial-start.log"
         try Files.replace(serverLog, "")
@@ -51,7 +54,8 @@ struct TrialStart {
         return Self.fatalMessage(in: text) ?? Self.unknownReason
     }
 
-    /// The first error that ended a process of the server itself, with its detail, hint and context.
+    /// Returns the first fatal error of the postmaster, startup process, checkpointer or background writer in
+    /// `serverLog`, with its DETAIL, HINT and CONTEXT lines.
     private static func fatalMessage(in serverLog: String) -> String? {
         let own = serverLog.split(separator: "\n").compactMap { line in
             line.wholeMatch(of: #/(?:postmaster|startup|checkpointer|background writer): (.*)/#)
@@ -67,7 +71,8 @@ struct TrialStart {
         return String(([own[first]] + more).joined(separator: " ").replacing(":  ", with: ": ").prefix(600))
     }
 
-    /// The listen address that another process has taken, if any.
+    /// The first of Postgres's listen addresses whose port another process is using, or nil if the port is
+    /// free on all of them.
     private var takenPort: SocketAddress? {
         for address in SocketAddress.listening(
             on: instance.listenAddresses, port: UInt16(clamping: instance.port))

@@ -1,9 +1,11 @@
 internal import Platform
 internal import Supervision
 
-/// Finds how many more clients the server, and each role and database with a limit, would let in.
+/// Finds out how many more client connections Postgres would accept: in total, and for each role and database
+/// that has a connection limit.
 enum ClientCount {
-    /// The agent's own sessions come and go, and may take slots of the server.
+    /// The number of free connections that are not counted, because the agent opens short-lived sessions of
+    /// its own that may need them.
     private static let margin = 2
 
     private static let question = """

@@ -1,45 +1,57 @@
 internal import Platform
 
-/// Ends client sessions between transactions before a planned stop (docs/internals/switchover.md: Stopping).
+/// Drains the primary before a planned stop: it terminates each client session at a moment when the session
+/// has no open transaction (docs/internals/switchover.md: Stopping).
 struct Drain {
     let context: OperationContext
-    /// The last statement of the sessions that are neither ended nor waited for.
+    /// The text of a marker statement. Sessions whose last statement has this text are neither terminated nor
+    /// waited for. It is nil if no sessions are exempt.
     var sparing: String?
 
-    /// Of `pg_stat_get_activity`. The session of a backup may be in a checkpoint, and the backup is given up.
+    /// The SQL condition that selects the client sessions among the rows of `pg_stat_get_activity`. It
+    /// excludes the agent's sessions and those of pgBackRest. A backup's session may be waiting for a
+    /// checkpoint, and the stop aborts the backup anyway.
     static let isClient = """
         backend_type = 'client backend' and application_name <> '\(PostgresInstance.applicationName)'
             and application_name not like 'pgBackRest [%'
         """
 
-    /// A busy client is between two transactions only for moments, and new clients wait until each was caught
-    /// at one. So the looks follow each other closely at first.
+    /// For the first `quickTime`, the drain polls at the very short `quickInterval`. A busy session is
+    /// between two transactions only for moments, and new clients must wait until every session has been
+    /// caught at such a moment.
     private static let (quickTime, quickInterval) = (Duration.milliseconds(500), Duration.microseconds(200))
     private static let interval = Duration.milliseconds(20)
-    /// So many busy clients are never all caught, while those that were wait. They all go on until the
-    /// transactions that were found open have ended.
+    /// The number of open transactions at which the drain stops terminating sessions one by one. So many busy
+    /// sessions are never all caught between transactions, and the clients that were caught would wait in the
+    /// meantime. Instead, all sessions continue until the transactions that were open at that poll have
+    /// ended.
     private static let crowd = 100
-    /// A backend that was told to end may still reach its commit.
+    /// The SQL condition for a backend that may still commit its transaction, even though it has been
+    /// signalled to terminate.
     private static let mayCommit =
         "state = 'active' and backend_xid is not null and wait_event is distinct from 'SyncRep'"
-    /// For each step of the flush, without progress.
+    /// How long each step of `flush` may go without progress.
     private static let flushTimeout = Duration.seconds(2)
-    /// For a shutdown that has to send the last commits itself.
+    /// The minimum shutdown timeout if the next primary has not confirmed all WAL, so that the shutdown
+    /// itself has time to send the last commits.
     private static let sendingTime = Duration.seconds(5)
     private static let isCaught =
         "state = 'idle' and (select count(xact_start) < \(crowd) from client)"
 
-    /// Ends every session that is between two transactions, until none is left or time is up.
+    /// Terminates each session when it is between two transactions, until no session is left or `limit` has
+    /// passed.
     ///
-    /// Where a pooler was told to pause, no session is ended in the first fifth of the time. The pooler
-    /// disconnects by itself, and none of its clients notices.
+    /// If a connection pooler is configured, it has been told to pause, and no session is terminated in the
+    /// first fifth of `limit`. The pooler closes its connections by itself in that time, which its clients do
+    /// not notice.
     func drain(within limit: Duration) {
         let end = Deadline.after(limit)
-        // Of a crowd: the transactions that are still waited for.
+        // The transactions that the drain still waits for. This is nil until `crowd` transactions are found
+        // open at once.
         var awaited: Set<Substring>?
         let quickEnd = Deadline.after(Self.quickTime + (context.instance.hasPooler ? limit / 5 : .zero))
         let graceEnd = Deadline.after(context.instance.hasPooler ? limit / 5 : .zero)
-        // A session that was idle for long may have been ended, so this opens another.
+        // The agent's own session may have been terminated while it was idle. This query reconnects if so.
         _ = context.statusQuery.look()
         do {
             while !end.isPast, !context.cancellation.isCancelled {
@@ -54,15 +66,18 @@ struct Drain {
             context.note(
                 "clients were still active when drain_timeout expired: their sessions are terminated")
         } catch {
-            // The stop that follows ends all sessions.
+            // The error is only logged, because the shutdown that follows terminates all sessions anyway.
             Log.warning(
                 "the agent could not wait for client transactions to finish; the shutdown will terminate "
                     + "all sessions", [("error", "\(error)")])
         }
     }
 
-    /// No view shows a login, and a shutdown would break it off without an error. A proxy may have passed one
-    /// on just before it heard of the hold, so this comes as late as it can.
+    /// Waits up to `limit` for the client logins that are in progress. No statistics view shows such a login,
+    /// and a shutdown would abort it without an error message.
+    ///
+    /// Call this as late as possible before the shutdown, because a proxy may have forwarded a connection
+    /// just before it was told to hold new clients.
     func awaitLogins(within limit: Duration) {
         guard let postmaster = Postmaster.find(context.instance) else { return }
         let end = Deadline.after(limit)
@@ -79,10 +94,13 @@ struct Drain {
         }
     }
 
-    /// Commits with `synchronous_commit = off` or `local` outlast a shutdown that is cut short.
+    /// Flushes the WAL, so that commits with `synchronous_commit = off` or `local` survive even if Postgres
+    /// is killed before its shutdown is complete.
     ///
-    /// - Parameter successor: the standby that must have them all, for which all sessions are ended first.
-    /// - Returns: the least time that the shutdown must get.
+    /// - Parameter successor: the application name of the standby that will be promoted, or nil. If it is
+    ///   given, all sessions are terminated first, and the method waits until that standby has flushed all
+    ///   commits.
+    /// - Returns: the minimum timeout that the shutdown must be given.
     func flush(to successor: String?) -> Duration {
         do {
             if successor != nil { try endCommits() }
@@ -104,13 +122,16 @@ struct Drain {
         return successor == nil ? .zero : Self.sendingTime
     }
 
+    /// Terminates all client sessions, and waits until none of them can still commit, or until `flushTimeout`
+    /// passes without progress.
     private func endCommits() throws(PostgresError) {
         func committers() throws(PostgresError) -> [Substring] {
             try clientsLeft(ending: "true", naming: Self.mayCommit, until: .after(Self.flushTimeout)).open
         }
-        // A session that was idle for long may have been ended, so this opens another.
+        // The agent's own session may have been terminated while it was idle. This query reconnects if so.
         _ = context.statusQuery.look()
-        // The first answer is older than its signals.
+        // The first result is discarded, because it shows the sessions as they were before that same query
+        // signalled them.
         _ = try committers()
         var awaited = Set(try committers())
         _ = try Wait.run(Self.flushTimeout, every: Self.interval) { wait throws(PostgresError) -> Bool? in
@@ -120,7 +141,10 @@ struct Drain {
         }
     }
 
-    /// - Returns: how many there are, and a name for each open transaction that meets `naming`.
+    /// Terminates the client sessions that match the SQL condition `condition`.
+    ///
+    /// - Returns: the number of client sessions before the termination, and an identifier (PID and start
+    ///   time) for each open transaction that matches the SQL condition `naming`.
     private func clientsLeft(ending condition: String, naming: String = "true", until end: Deadline)
         throws(PostgresError) -> (
             count: Int, open: [Substring]

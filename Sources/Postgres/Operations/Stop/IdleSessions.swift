@@ -1,15 +1,18 @@
 internal import Platform
 
-/// Ends idle sessions before new clients are held. Each process takes milliseconds of the processor to exit,
-/// and a shutdown waits for all.
+/// Terminates idle sessions ahead of a planned stop, before the proxies begin to hold new clients. Each
+/// backend needs a few milliseconds of CPU time to exit, and a shutdown waits for all backends, so this
+/// shortens the downtime.
 enum IdleSessions {
-    /// So many exit at a time, so that the busy sessions keep their share of the processor.
+    /// The number of sessions that are terminated at a time. It is small, so that the busy sessions keep
+    /// their share of the CPU.
     private static let batch = 20
-    /// For a batch, without progress.
+    /// How long to wait for a batch of backends while none of them exits.
     private static let timeout = Duration.seconds(5)
-    /// A session that is used within this time stays.
+    /// How long a session must stay idle to be terminated.
     private static let idleness = Duration.seconds(1)
-    /// A session has the same name for as long as it stays idle.
+    /// The query for the idle client sessions. The column `name` combines the PID with the time of the last
+    /// state change, so the name changes as soon as the session is used.
     private static let idle = """
         select pid, pid || ' ' || state_change as name from pg_stat_get_activity(null)
         where \(Drain.isClient) and state = 'idle'
@@ -19,8 +22,11 @@ enum IdleSessions {
         Set(try session.query(idle, until: end).cells.compactMap { $0[1] })
     }
 
-    /// It passes once, since a pool may open a session for each that ends. A paused pooler closes its own,
-    /// unnoticed by its clients.
+    /// Terminates the sessions that stay idle for `idleness`. The method makes only one pass, because a
+    /// connection pool may open a new session for each terminated one.
+    ///
+    /// Nothing is terminated if a pooler (PgBouncer) is configured. The pooler closes its own connections
+    /// when it is paused, which its clients do not notice.
     static func end(in context: OperationContext) throws {
         if context.instance.hasPooler { return }
         let session = try context.openSession()

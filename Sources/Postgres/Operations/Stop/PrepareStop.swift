@@ -1,26 +1,36 @@
 internal import Platform
 internal import Supervision
 
-/// Prepares a planned stop while clients still write (docs/internals/switchover.md: Stopping).
+/// Prepares the primary for a planned stop while clients can still write, so that the shutdown itself is
+/// short. It runs checkpoints, and before a switchover it also prepares the current WAL segment
+/// (docs/internals/switchover.md: Stopping).
 struct PrepareStop {
-    /// The application name of the next primary; nil when this one stays.
+    /// The `application_name` of the standby that will be promoted, or nil if this member stays the primary.
     let successor: String?
-    /// The next primary's Postgres, which is prewarmed during the first checkpoint.
+    /// The connection details of the next primary, whose page cache is prewarmed during the checkpoints. It
+    /// is nil if nothing is to be prewarmed.
     var warming: Upstream?
 
     private static let progressInterval = Duration.seconds(1)
-    /// Resending this much of a segment takes no noticeable time.
+    /// The amount of WAL in the current segment, in bytes, up to which no segment switch is needed. Sending
+    /// this much to a standby again takes no noticeable time.
     private static let negligibleBytes = 1 << 20
-    /// A successor that stands still for longer gets the rest while Postgres stops.
+    /// How long to wait for the next primary while its flush LSN makes no progress. After a timeout, that
+    /// standby receives the remaining WAL during the shutdown.
     private static let successorTimeout = Duration.seconds(5)
-    /// Clients' commits wait behind each piece of filling, so the pieces are small.
+    /// The size in bytes of each filler message that `fillSegment` writes. The messages are small, because
+    /// clients' commits must wait behind each message.
     private static let pieceBytes = 1 << 20
-    /// Filling leaves room for what clients write until the shutdown.
+    /// The number of bytes that `fillSegment` leaves free in the segment, for the WAL that clients write
+    /// until the shutdown.
     private static let spareBytes = 3 << 19
-    /// Larger segments are not filled.
+    /// The size of the largest WAL segment that `fillSegment` fills, as a multiple of `pieceBytes`.
     private static let mostPieces = 64
 
-    /// - Returns: `CheckpointRounds.shortest`, and how many sessions were idle all along.
+    /// Runs the checkpoints and, if there is a successor, prepares the WAL segment.
+    ///
+    /// - Returns: the duration of the shortest checkpoint (nil without a successor), and the number of
+    ///   sessions that were idle the whole time.
     @discardableResult
     func run(in context: OperationContext) throws -> (shortest: Duration?, idleSessions: Int) {
         let session = try context.openSession()
@@ -35,11 +45,13 @@ struct PrepareStop {
         let idleSessions = try IdleSessions.names(on: session, until: context.deadline).intersection(idle)
             .count
         guard let successor else { return (nil, idleSessions) }
-        // Where the disk can't keep up, more WAL only sets the successor back.
+        // If the checkpoints stayed slow, the disk can't keep up with the writes. The steps below would write
+        // more WAL, and so only increase the next primary's lag.
         guard rounds.hasBecomeShort else { return (rounds.shortest, idleSessions) }
         let mode = try session.query("select current_setting('archive_mode')", until: context.deadline).value
         let isFilled = try mode != "off" && fillSegment(session, in: context)
-        // This one writes what has changed since, and in a nearly full segment creates the next.
+        // This last checkpoint writes the pages that have changed since the previous one. If the current
+        // segment is nearly full, the checkpoint also creates the next segment.
         try checkpoint(&rounds, session, in: context)
         if try (mode == "off" ? beginSegment(session, in: context) : fillSegment(session, in: context))
             || isFilled
@@ -65,9 +77,11 @@ struct PrepareStop {
         rounds.ended(after: began.elapsed)
     }
 
-    /// Switches to a new WAL segment. Before a standby acknowledges anything to a new primary, it fetches the
-    /// last segment from its beginning, once for each of the two timelines. Clients wait for that, so the
-    /// segment should be almost empty.
+    /// Switches to a new WAL segment, unless the current segment is almost empty.
+    ///
+    /// Before a standby acknowledges any commit to a new primary, it fetches the last segment from its
+    /// beginning, once for each of the two timelines. Clients wait for that transfer, so the segment should
+    /// be almost empty.
     ///
     /// - Returns: whether WAL was written.
     private func beginSegment(_ session: Connection, in context: OperationContext) throws -> Bool {
@@ -77,9 +91,11 @@ struct PrepareStop {
         ).value != nil
     }
 
-    /// With `archive_mode` the shutdown itself switches. It pads the segment and sends the padding to the
-    /// standbys while clients wait, so the segment should be almost full. The filling is rolled back, and
-    /// logical decoding passes it over.
+    /// Fills most of the current WAL segment with logical messages. Their transaction is rolled back, so
+    /// logical decoding skips them.
+    ///
+    /// With `archive_mode` on, the shutdown itself switches to a new segment. It pads the current segment and
+    /// sends the padding to the standbys while clients wait, so the segment should be almost full.
     ///
     /// - Returns: whether WAL was written.
     private func fillSegment(_ session: Connection, in context: OperationContext) throws -> Bool {
@@ -92,7 +108,8 @@ struct PrepareStop {
         let values = [Self.pieceBytes, Self.spareBytes, Self.mostPieces].map(String.init)
         var least = Int.max
         _ = try session.query("begin", until: context.deadline)
-        // Clients that write much begin the next segment meanwhile.
+        // The loop also ends when the free room grows, which means that clients' writes have begun the next
+        // segment.
         while let room = try session.query(piece, values, until: context.deadline).value.flatMap({ Int($0) }),
             room < least
         {

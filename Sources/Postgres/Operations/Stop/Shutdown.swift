@@ -1,24 +1,33 @@
 internal import Consensus
 internal import Platform
 
-/// A fast shutdown within a time bound (docs/internals/switchover.md: Stopping).
+/// Stops Postgres with a fast shutdown and a timeout (docs/internals/switchover.md: Stopping). The guard,
+/// which is the parent process of Postgres, performs the shutdown and kills Postgres when the timeout
+/// expires.
 struct Shutdown {
     let context: OperationContext
 
-    /// The bound for stopping a standby that is started again at once.
+    /// The shutdown timeout for a standby that is restarted immediately.
     static let restartTimeout = Duration.seconds(10)
-    /// The time that the guard needs to kill Postgres after the bound.
+    /// How long to wait, after the shutdown timeout has expired, for the guard to kill Postgres.
     static let killTimeout = Duration.seconds(5)
 
-    /// The longest bound that the guard takes. It keeps to the lease all the same.
+    /// The longest shutdown timeout that the guard accepts. The guard still kills a primary whose lease
+    /// expires before this timeout.
     private static let longestBound = Duration.seconds(86_400)
 
-    /// See `PostgresOrder.stop`.
+    /// Shuts Postgres down, waits until its processes have exited, and closes the `Gate`, so that no
+    /// walreceiver can connect after the next start. See also `PostgresOrder.stop`.
+    ///
+    /// - Parameter bound: the time after which Postgres is killed.
+    /// - Parameter standbys: the application names of the standbys that the shutdown does not wait for.
+    /// - Parameter isPatient: whether `bound` starts again each time the shutdown checkpoint makes progress.
     func stop(_ bound: Duration, leavingBehind standbys: [String] = [], isPatient: Bool = false) throws {
         if let pid = try context.guardEndpoint.state().postmaster {
             let milliseconds = UInt32(clamping: max(0, bound.milliseconds))
             let dispensable = walsenders(to: standbys)
-            // This marks a pause of replay that the poller has not seen yet.
+            // The status query records it if an operator has just paused replay. Postgres forgets the pause
+            // when it stops, and the periodic poll may not have seen the pause yet.
             if Files.exists(context.instance.standbySignal) { _ = context.statusQuery.look() }
             let checkpointer = isPatient ? try Postmaster(context.instance, pid: pid)?.checkpointer() : nil
             var end = Deadline.after(bound)
@@ -48,7 +57,8 @@ struct Shutdown {
         try context.gate.close()
     }
 
-    /// Returns no walsender when Postgres does not answer. The stop then waits for every standby.
+    /// Returns the walsender processes of the standbys with the application names `names`. The result is
+    /// empty if Postgres does not answer, and the shutdown then waits for every standby.
     private func walsenders(to names: [String]) -> [ProcessTable.Entry] {
         if names.isEmpty { return [] }
         let limit = Deadline.after(.seconds(1))
@@ -66,7 +76,8 @@ struct Shutdown {
 
     private func replicas(until limit: Deadline) throws(PostgresError) -> Connection.Rows {
         let question = "select pid, application_name from pg_stat_replication"
-        // Clients are waiting already. The open session spares them a login, unless somebody has ended it.
+        // Clients are already waiting, so the existing session is tried first to save the time of a login. A
+        // new session is opened only if the query fails, for example because the session was terminated.
         if let rows = try? context.statusQuery.connected(until: limit).query(question, until: limit) {
             return rows
         }
@@ -74,7 +85,11 @@ struct Shutdown {
         return try context.statusQuery.connected(until: limit).query(question, until: limit)
     }
 
-    /// - Parameter postpone: is asked now and then for a later end.
+    /// Waits until Postgres has exited, and terminates processes that delay the shutdown needlessly. When the
+    /// deadline passes, the guard is told to kill Postgres.
+    ///
+    /// - Parameter postpone: a closure that is called periodically and returns the deadline, which it may
+    ///   extend.
     private func awaitEnd(
         hurrying stragglers: inout Stragglers, until first: Deadline, postpone: () -> Deadline
     ) throws {
@@ -92,7 +107,8 @@ struct Shutdown {
                 for text in stragglers.hurry() { context.note(text) }
                 (end, nextLook) = (postpone(), Deadline.after(Stragglers.interval))
             }
-            // Once the postmaster has ended, the guard only has to collect its children.
+            // This waits on the postmaster's process while it lives. Afterwards the guard only has to reap
+            // the remaining children, so the loop polls every 2 ms.
             if postmaster?.waitUntilGone(until: .after(Stragglers.glance / 4)) != false {
                 Deadline.pause(.milliseconds(2))
             }

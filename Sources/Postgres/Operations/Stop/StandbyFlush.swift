@@ -1,16 +1,19 @@
 internal import Platform
 
-/// Waits until one standby has flushed all WAL that the primary has by now.
+/// Waits until one standby has flushed all WAL that the primary has written so far.
 struct StandbyFlush {
-    /// Its application name.
+    /// The `application_name` of the standby in `pg_stat_replication`.
     let standby: String
-    /// Without progress.
+    /// How long to wait while the standby's flush LSN makes no progress.
     let timeout: Duration
 
-    /// - Returns: false when the standby stands still.
+    /// Waits for the standby, by polling through `session`, which is a session on the primary.
+    ///
+    /// - Returns: false if the standby made no progress for `timeout`.
     @discardableResult
     func wait(on session: Connection) throws -> Bool {
-        // This record flushes all before it. After a switch it makes every member create the new segment now.
+        // Committing this empty record flushes all earlier WAL. After a WAL switch, the record also makes
+        // every member create the new segment now.
         _ = try session.query(SyncCommit.emptyRecord, until: .after(timeout))
         let end = try session.query("select pg_current_wal_flush_lsn()", until: .after(timeout)).value ?? ""
         let question = """

@@ -1,21 +1,24 @@
 internal import Glibc
 internal import Platform
 
-/// The processes that a stop waits for although nothing depends on them any more.
+/// Terminates the Postgres processes that delay a shutdown although the cluster no longer needs their work.
 ///
-/// A fast stop waits for the archiver, and for every walsender until its reader has confirmed all: consumers
-/// of logical slots before the shutdown checkpoint, standbys after it. Once that is on disk, a hung archive
-/// command and a frozen standby only delay the cluster.
+/// A fast shutdown waits for the archiver, and for every walsender until its client has confirmed all WAL. It
+/// waits for the consumers of logical slots before the shutdown checkpoint, and for the standbys after that
+/// checkpoint. Once the checkpoint is on disk, waiting for a hung `archive_command` or an unresponsive
+/// standby only prolongs the downtime.
 struct Stragglers {
     let instance: PostgresInstance
     let postmaster: Int32
-    /// The titles of the processes that were left at the last poll.
+    /// The process titles of the postmaster's children that were still running at the last poll.
     private(set) var left: [String] = []
+    /// Whether the control file has shown that the shutdown checkpoint is complete.
     private var isWritten = false
     private var titles: [Int32: (title: String, since: Instant)] = [:]
-    /// When each process was asked to end.
+    /// The time at which each process was signalled to terminate, by PID.
     private var hurried: [Int32: Instant] = [:]
-    /// Walsenders that are ended as soon as that does no harm.
+    /// The walsenders of the standbys that the shutdown need not wait for. They are terminated as soon as the
+    /// shutdown checkpoint is written.
     private var dispensable: [ProcessTable.Entry]
     private var nextGlance = Deadline.after(Stragglers.glance)
 
@@ -25,17 +28,20 @@ struct Stragglers {
         self.dispensable = dispensable
     }
 
-    /// A stop that takes less is left alone.
+    /// How long a shutdown may take before `hurry` is called for the first time.
     static let gracePeriod = Duration.seconds(1)
+    /// The interval between two calls of `hurry`.
     static let interval = Duration.milliseconds(250)
+    /// The interval at which `leaveBehind` checks the control file for the shutdown checkpoint.
     static let glance = Duration.milliseconds(100)
-    /// How long a walsender may send nothing, and then not end.
+    /// How long a walsender may make no progress before it gets SIGTERM, and how long it may then take to
+    /// exit before it can be killed.
     private static let stall = Duration.seconds(1)
 
-    /// Ends the dispensable walsenders once the shutdown checkpoint is written.
+    /// Terminates the walsenders in `dispensable` if the shutdown checkpoint has been written.
     ///
-    /// They are not ended earlier, because the checkpoint waits for every walsender, and one with a slow link
-    /// takes long to close.
+    /// They are not terminated earlier, because the checkpoint would wait for each of them to exit, and a
+    /// walsender on a slow network link takes a long time to close its connection.
     mutating func leaveBehind() {
         guard !dispensable.isEmpty, nextGlance.isPast else { return }
         nextGlance = Deadline.after(Self.glance)
@@ -47,32 +53,37 @@ struct Stragglers {
         dispensable = []
     }
 
-    /// Ends the processes that hold up the stop needlessly.
+    /// Terminates a hanging `archive_command`, and walsenders that make no progress.
     ///
-    /// - Returns: what was done, for the operator.
+    /// - Returns: messages that tell the operator what was done.
     mutating func hurry() -> [String] {
         guard let children = try? ProcessTable.children(of: postmaster) else { return [] }
         let named = children.map { ($0, role($0)) }
-        // A dying process has no title any more.
+        // A process that is exiting has an empty title, and is left out.
         let names = named.map(\.1).filter { !$0.isEmpty }
         if !names.isEmpty { left = names }
         if !isWritten { isWritten = hasShutdownCheckpoint }
         let senders = named.filter { $0.1.hasPrefix("walsender") }
         guard isWritten else {
             shortenTimeout(of: senders.map(\.0))
-            // The shutdown checkpoint itself waits for consumers of logical slots.
+            // The shutdown checkpoint itself waits for the consumers of logical slots, so their walsenders
+            // may be terminated already. The titles of the standbys' walsenders contain "streaming".
             return senders.filter { !$0.1.contains(" streaming ") }.compactMap { hurryWalsender($0.0, $0.1) }
         }
         var messages = named.filter { $0.1.hasPrefix("archiver") }.compactMap { hurryArchiver($0.0) }
         messages += senders.compactMap { hurryWalsender($0.0, $0.1) }
-        // A walsender whose peer does not read cannot send its last message and ignores SIGTERM. Killing it
-        // ends the other processes too.
+        // If its client does not read, a walsender cannot send its last message and ignores SIGTERM. SIGKILL
+        // makes the postmaster terminate all other processes too, so it is sent only when every remaining
+        // walsender is stuck.
         if senders.allSatisfy({ isDeaf($0.0) }) { for (sender, _) in senders { send(SIGKILL, to: sender) } }
         return messages
     }
 
-    /// A reader that hangs with WAL in flight delays the checkpoint itself, and only its timeout ends that. A
-    /// postmaster that stops passes no reload on.
+    /// Lowers `wal_sender_timeout` for the running walsenders. A replication client that hangs with
+    /// unconfirmed WAL delays the shutdown checkpoint until that timeout expires.
+    ///
+    /// SIGHUP is sent to each walsender directly, because a postmaster that is shutting down does not forward
+    /// a reload.
     private func shortenTimeout(of senders: [ProcessTable.Entry]) {
         do {
             guard !senders.isEmpty, try Gate(instance: instance).shortenSenderTimeout() else { return }
@@ -85,7 +96,8 @@ struct Stragglers {
         return control.state == .shutDown || control.state == .shutDownInRecovery
     }
 
-    /// "walsender repluser 10.0.0.2(5555) streaming 0/5000148", without what comes before it in the title.
+    /// Returns the title of a child process without the prefix of "postgres: " and the cluster name, for
+    /// example "walsender repluser 10.0.0.2(5555) streaming 0/5000148".
     private func role(_ child: ProcessTable.Entry) -> String {
         var title = ProcessTable.title(of: child.pid)
         for prefix in ["postgres: ", "\(instance.clusterName): "] where title.hasPrefix(prefix) {
@@ -94,8 +106,12 @@ struct Stragglers {
         return title.split(separator: " ").joined(separator: " ")
     }
 
-    /// Ends the archive command and not the archiver, which keeps the file for after the next start. A
-    /// major upgrade has no such start, and would be abandoned, so its stop waits for the command.
+    /// Terminates the running `archive_command`, but not the archiver. The WAL file stays marked for
+    /// archiving, and is archived after the next start. Returns a message for the operator when a command is
+    /// first signalled.
+    ///
+    /// During a major upgrade the command is left running. The old server is not started again, so the file
+    /// would stay unarchived and the upgrade would be abandoned.
     private mutating func hurryArchiver(_ archiver: ProcessTable.Entry) -> String? {
         if UpgradeFiles(instance: instance).needsAllWALArchived { return nil }
         let commands = (try? ProcessTable.children(of: archiver.pid)) ?? []
