@@ -1,13 +1,13 @@
 public import Platform
 
-/// A network of clients.
+/// An IPv4 or IPv6 network, against which the addresses of clients are matched.
 struct AddressRange: Equatable {
     private static let mappedPrefix = [UInt8](repeating: 0, count: 10) + [0xFF, 0xFF]
 
     private let bytes: [UInt8]
     let prefix: Int
 
-    /// - Parameter text: in CIDR notation.
+    /// Parses a network in CIDR notation. Returns nil if the text is invalid.
     init?(_ text: Substring) {
         let parts = text.split(separator: "/", omittingEmptySubsequences: false)
         guard parts.count == 2, let bytes = SocketAddress(host: String(parts[0]), port: 0)?.octets,
@@ -25,9 +25,12 @@ struct AddressRange: Equatable {
     }
 }
 
-/// The networks that the access rules tell apart, each with the alias that stands for it in Postgres.
+/// The client networks that the `pg_hba.conf` rules distinguish, each with its *alias*. An alias is a
+/// loopback address from which the proxy connects to Postgres for the clients of that network, so that the
+/// right rules apply.
 ///
-/// The agent writes them to `client-classes` in the runtime directory, as lines of `CIDR alias`.
+/// The agent writes the networks to the file `client-classes` in the runtime directory, as lines of `CIDR
+/// alias`.
 struct ClientClasses: Equatable {
     private struct Network: Equatable {
         let range: AddressRange
@@ -36,10 +39,13 @@ struct ClientClasses: Equatable {
 
     static let fileName = "client-classes"
 
-    /// The longest prefixes come first.
+    /// The networks, sorted so that those with the longest prefix come first.
     private let networks: [Network]
 
-    /// - Throws: for any wrong line. Without it a client would get the alias of a wider network.
+    /// Parses the contents of the file.
+    ///
+    /// - Throws: if any line is malformed. Skipping the line would give its clients the alias of a wider
+    ///   network, and so the wrong access rules.
     init(_ text: String) throws(Failure) {
         var networks: [Network] = []
         for (index, line) in text.split(separator: "\n", omittingEmptySubsequences: false).enumerated()
@@ -56,17 +62,19 @@ struct ClientClasses: Equatable {
         self.networks = networks.sorted { $0.range.prefix > $1.range.prefix }
     }
 
-    /// The alias of the narrowest network that has the client, in four bytes.
+    /// Returns the four bytes of the alias of the narrowest network that contains the client; nil if no
+    /// network contains it.
     func alias(of client: SocketAddress) -> [UInt8]? { networks.first { $0.range.contains(client) }?.alias }
 }
 
 extension SocketAddress {
-    /// Whether the address is in 127.128.0.0/9, where the aliases lie.
+    /// Whether the address is in 127.128.0.0/9, the range that is reserved for the aliases of client
+    /// networks.
     public var isAlias: Bool {
         if case .ipv4(let bytes, _) = self { bytes[0] == 127 && bytes[1] >= 128 } else { false }
     }
 
-    /// A client of the unix socket counts as 127.0.0.1.
+    /// The bytes of the IP address. A client of the Unix socket counts as 127.0.0.1.
     fileprivate var octets: [UInt8] {
         switch self {
         case .ipv4(let bytes, _), .ipv6(let bytes, _, _): bytes
@@ -75,12 +83,13 @@ extension SocketAddress {
     }
 }
 
-/// The classes of each member's local clients: `loopback-classes` has lines of `member CIDR alias`.
+/// The aliases for clients that connect to a member's proxy from a loopback address, separately for each
+/// member. The agent writes them to the file `loopback-classes`, as lines of `member CIDR alias`.
 struct LoopbackClasses {
     static let fileName = "loopback-classes"
     private static let ranges = ["127.0.0.0/8", "::1/128"].compactMap { AddressRange($0[...]) }
 
-    /// Empty while the rules need no classes.
+    /// The networks and aliases for each member's name. The map is empty if the access rules need no aliases.
     private(set) var members: [String: ClientClasses] = [:]
 
     init(_ text: String) throws(Failure) {
@@ -94,7 +103,8 @@ struct LoopbackClasses {
     static func covers(_ client: SocketAddress) -> Bool { ranges.contains { $0.contains(client) } }
 }
 
-/// The agent's files of classes.
+/// Looks up a client's alias in the agent's files `client-classes` and `loopback-classes`, which are read
+/// again when they change.
 struct ClientClassFile {
     private var ordinary: WatchedFile<ClientClasses>
     private var loopback: WatchedFile<LoopbackClasses>
@@ -104,12 +114,16 @@ struct ClientClassFile {
         loopback = WatchedFile("\(runtimeDirectory)/\(LoopbackClasses.fileName)", LoopbackClasses.init)
     }
 
-    /// - Parameter node: the member whose proxy has brought the client; nil for this one.
+    /// Returns the four bytes of the loopback address from which the proxy connects to Postgres for this
+    /// client.
+    ///
+    /// - Parameter node: the member whose proxy forwarded the client; nil if the client connected directly to
+    ///   this proxy.
     mutating func alias(of client: SocketAddress, through node: String?) throws(Failure) -> [UInt8] {
         var path = ordinary.path
         do throws(Failure) {
             var classes = try ordinary.value()
-            // An agent of release 0.4 writes no such file.
+            // The file `loopback-classes` may be missing, because an agent of release 0.4 does not write it.
             if let node, LoopbackClasses.covers(client), Files.exists(loopback.path) {
                 path = loopback.path
                 let members = try loopback.value().members

@@ -1,25 +1,30 @@
 internal import Platform
 
-/// How a session's connection leads to its server.
+/// The path that a session's connection takes from this proxy to its server.
 enum Leg: Equatable {
-    /// From this machine's own address.
+    /// The proxy connects to the server from this machine's own address.
     case direct
-    /// To the local Postgres, from the alias of the client's class.
+    /// The proxy connects to the local Postgres from an *alias*, a loopback address that stands for the
+    /// client's network in `pg_hba.conf`.
     case alias
-    /// To the proxy beside the server, which does all that cancels need. This proxy only relays.
+    /// The proxy connects to the proxy on the server's machine, and only relays bytes. The other proxy does
+    /// the work for cancel requests.
     case hop
 }
 
-/// The first proxy's talk with the last one, until that has accepted the client.
+/// The state of the handshake in which this proxy passes a client to the proxy on the server's machine. It
+/// exists until that proxy has accepted the client.
 struct Introduction {
     let header: HopHeader
     var challenge: [UInt8] = []
-    /// How many of the client's bytes went out with the header; nil before that.
+    /// The number of the client's bytes that were sent together with the header; nil until the header is
+    /// sent.
     var sent: Int?
 }
 
-/// How a session reaches its server while Postgres must know the client's address. No way here leads to
-/// Postgres from this machine's own address.
+/// The steps by which a session reaches its server when the `pg_hba.conf` rules depend on the client's
+/// address. These steps never connect to Postgres from this machine's own address, because Postgres would
+/// then apply the rules for a cluster member to the client.
 extension Session {
     func connect(keepingAddressBy route: ProxyRoute) {
         guard let settings = worker.hopSettings, let member = route.member else {
@@ -47,14 +52,18 @@ extension Session {
         return !packet.isCancel && !isPooled
     }
 
-    /// The path has changed while the connection was being made, which takes seconds when a packet is lost.
+    /// Drops the connection to the server and connects again. That is needed, for example, when the route has
+    /// changed while the connection was being made, which can take seconds if a packet is lost.
     func connectAnew() {
         closeServer()
         stage = .waiting
         tryConnect(asProbe: true)
     }
 
-    /// - Parameter address: the local Postgres as routes name it, by which cancels find the session.
+    /// Connects to the local Postgres from the loopback address that stands for the client's network.
+    ///
+    /// - Parameter address: the address under which routes name the local Postgres. It is recorded as the
+    ///   session's server address, by which cancel requests find the session.
     func connectFromAlias(to address: SocketAddress) {
         guard let peer else { return end() }
         guard let entry = worker.hopSettings?.entry else {
@@ -69,7 +78,8 @@ extension Session {
         }
     }
 
-    /// The connection to the last proxy is made. The timer of the connection runs on until the verdict.
+    /// Starts the handshake with the proxy on the server's machine, once the TCP connection is established.
+    /// The connect timeout keeps running until that proxy accepts or declines the client.
     func askForHop() {
         guard send(HopRequest.bytes(for: worker.purpose)) else { return hopFailed("closed the connection") }
         stage = .introducing
@@ -78,7 +88,8 @@ extension Session {
 
     func readIntroduction() {
         guard let server, let introduction else { return }
-        // What follows the verdict is the server's, and stays in the socket.
+        // Read only the bytes of the handshake. Anything after the other proxy's one-byte decision comes from
+        // Postgres, and must stay in the socket.
         let count = introduction.sent == nil ? 1 + HopRequest.nonceLength - introduction.challenge.count : 1
         let room = UnsafeMutableRawBufferPointer(rebasing: worker.buffer[..<count])
         switch try? Sockets.read(server.fd, into: room) {
@@ -111,7 +122,8 @@ extension Session {
                 "this proxy can't authenticate to the proxy of \(introduction.header.member), because "
                     + "the local library \(MessageCode.library) failed to sign the request")
         }
-        // The first packet alone starts nothing, so it may go to another server later.
+        // Send only the client's first packet. That packet alone changes nothing on a server, so it can still
+        // be resent to another server later.
         let packet = received.prefix(min(packetLength, StartupPacket.limit))
         guard send(header + packet) else { return hopFailed("closed the connection") }
         self.introduction?.sent = packet.count

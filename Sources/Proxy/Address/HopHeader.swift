@@ -1,6 +1,8 @@
 internal import Platform
 
-/// The first packet with which a proxy brings a client to the proxy beside the server, on the clients' port.
+/// The constants and the first packet of the handshake in which one proxy forwards a client to another.
+/// The *first proxy* is the one that the client connected to. It connects to the client port of the *last
+/// proxy*, which runs on the server's machine, and answers `A` to accept the client or `D` to decline.
 ///
 ///     first proxy                          last proxy
 ///     request                          →
@@ -20,11 +22,14 @@ enum HopRequest {
     }
 }
 
-/// Tells the last proxy who comes, and for which server.
+/// The signed header with which a proxy tells the proxy on the server's machine who the client is, and which
+/// server the client should reach.
 ///
-/// Its bytes are the text's length (2), the number of codes (1), the text, and a `MessageCode` of nonce and
-/// text under each key. The nonce makes a header worthless on any other connection.
+/// The encoding is: the length of the text (2 bytes), the number of signatures (1 byte), the text, and one
+/// signature for each key. A signature is an HMAC (`MessageCode`) of the nonce and the text. The nonce
+/// prevents the header from being replayed on another connection.
 struct HopHeader: Equatable {
+    /// The result of parsing the bytes of a header that have been received so far.
     enum Parsed: Equatable {
         case incomplete
         case header(HopHeader, length: Int)
@@ -33,17 +38,19 @@ struct HopHeader: Equatable {
 
     static let textLimit = 512
 
-    /// `.unix` for a client of the first proxy's unix socket.
+    /// The client's real address; `.unix` for a client of the sending proxy's Unix socket.
     var client: SocketAddress
-    /// The node of the first proxy.
+    /// The name of the node to whose proxy the client connected.
     var node: String
-    /// The member whose Postgres is meant.
+    /// The name of the member whose Postgres the client should reach.
     var member: String
-    /// 0 for a standby.
+    /// The epoch (election term) of the primary that the client should reach; 0 for a standby.
     var epoch: UInt64
     var purpose: ProxyPurpose
 
-    /// - Returns: nil without a key, or when OpenSSL fails.
+    /// Encodes the header, and signs it with each key.
+    ///
+    /// - Returns: nil if there is no key, OpenSSL fails, or the text is too long.
     func bytes(nonce: [UInt8], keys: [HopSettings.Key]) -> [UInt8]? {
         let text = Array(
             "client=\(client.word) node=\(node) member=\(member) epoch=\(epoch) purpose=\(purpose.rawValue)"
@@ -53,7 +60,8 @@ struct HopHeader: Equatable {
         return [UInt8(text.count >> 8), UInt8(text.count & 0xFF), UInt8(codes.count)] + text + codes.joined()
     }
 
-    /// Reads the text only after one of its codes has proved right.
+    /// Parses a header from the start of `bytes`. The text is parsed only after one of its signatures has
+    /// been verified.
     static func parse(_ bytes: [UInt8], nonce: [UInt8], keys: [HopSettings.Key]) -> Parsed {
         guard bytes.count >= 3 else { return .incomplete }
         let (textLength, count) = (Int(bytes[0]) << 8 | Int(bytes[1]), Int(bytes[2]))
@@ -93,7 +101,8 @@ extension HopHeader {
 extension SocketAddress {
     private static let socketWord = "local"
 
-    /// A client's address in a line. Every client of a unix socket is `local`.
+    /// The client's address as one word, for headers, control messages and the log. Every client of a Unix
+    /// socket is written as `local`.
     var word: String { if case .unix = self { Self.socketWord } else { description } }
 
     init?(word: String) {

@@ -1,15 +1,17 @@
 public import Platform
 
-/// What a proxy needs to send clients to another proxy, and to take theirs. The agent sends it only while the
-/// access rules depend on addresses.
+/// The settings that a proxy needs in order to forward clients to another proxy, and to accept clients that
+/// other proxies forward. The agent sends them only while the `pg_hba.conf` rules depend on the clients'
+/// addresses.
 public struct HopSettings: Hashable, Sendable {
-    /// A key of the proxies. It reveals nothing of the cluster's key, and prints as nothing.
+    /// A key with which proxies authenticate each other. It is derived from the cluster's key, which can't be
+    /// recovered from it. Its description is a placeholder, so that the key never appears in a log.
     public struct Key: Hashable, Sendable, CustomStringConvertible {
         let hex: String
 
         init(hex: String) { self.hex = hex }
 
-        /// - Returns: nil when OpenSSL fails.
+        /// Derives the proxies' key from the cluster's key. Returns nil if OpenSSL fails.
         public init?(derivedFrom clusterKey: String) {
             let purpose = Array("matriarch proxy hop 1".utf8)
             guard let code = MessageCode.of(purpose, key: Array(clusterKey.utf8)) else { return nil }
@@ -19,16 +21,19 @@ public struct HopSettings: Hashable, Sendable {
         public var description: String { "(key)" }
     }
 
-    /// The current key and the former one.
+    /// The maximum number of keys: the current key, and the previous one during a key rotation.
     static let mostKeys = 2
 
     /// The name of this node.
     let node: String
-    /// The local Postgres, as this node's routes name it; nil on a witness.
+    /// The address under which this node's routes name the local Postgres; nil on a node that runs no
+    /// Postgres.
     let server: SocketAddress?
-    /// The IPv4 address at which the local Postgres can be reached from an alias.
+    /// The IPv4 address to which the proxy connects in order to reach the local Postgres from an alias (a
+    /// loopback address that stands for a client's network).
     let entry: SocketAddress?
-    /// A header is signed with each key and accepted under any, so the two ends may differ by a rotation.
+    /// The keys for the `HopHeader`. The sender signs with every key, and the receiver accepts a signature by
+    /// any key, so forwarding still works when only one of the two proxies has a rotated key.
     let keys: [Key]
 
     public init(node: String, server: SocketAddress?, entry: SocketAddress?, keys: [Key]) {

@@ -1,20 +1,21 @@
 internal import Platform
 internal import Synchronization
 
-/// Marks a session that another proxy has brought.
+/// Describes a client that another proxy has forwarded to this proxy.
 struct Arrival: Equatable, Sendable {
-    /// The node that the client connected to.
+    /// The name of the node to whose proxy the client connected.
     let node: String
-    /// 0 for a standby.
+    /// The epoch (election term) of the primary that the forwarding proxy expects; 0 for a standby.
     let epoch: UInt64
-    /// The first proxy waits to hear whether the local Postgres takes the client.
+    /// Whether the forwarding proxy is still waiting to learn if this proxy accepts or declines the client.
     var owesVerdict = true
 }
 
-/// How the proxy beside the server takes a client from another proxy.
+/// The steps by which the proxy on the server's machine accepts a client that another proxy forwards.
 ///
-/// It serves such a client only to its own Postgres, and never holds it: it declines, and the first proxy
-/// holds the client and tries again, here or at the next primary.
+/// This proxy connects such a client only to its local Postgres, and never makes the client wait. If Postgres
+/// is not available, this proxy declines. The forwarding proxy then keeps the client waiting and retries,
+/// here or at the next primary.
 extension Session {
     func challenge(for purpose: ProxyPurpose) {
         guard worker.entrance == .port(purpose) else { return move(to: .port(purpose)) }
@@ -35,7 +36,8 @@ extension Session {
         examine()
     }
 
-    /// Proxies know one port of each other, but a session needs a worker with the rules of its own port.
+    /// Transfers the session to a worker of another port. Proxies forward all clients to the same port, but a
+    /// session must be handled by a worker for its own purpose (writes or reads).
     private func move(to entrance: Entrance) {
         let (record, cancelHandler) = (pack(), worker.cancelHandler)
         worker.counters.sessions.add(1, ordering: .relaxed)
@@ -77,7 +79,8 @@ extension Session {
         guard let local = worker.hopSettings?.server else {
             return decline("that proxy knows of no Postgres on its own node")
         }
-        // The other node's agent has chosen this standby, as it does when its clients come directly.
+        // No route is checked for a standby. The forwarding node's agent has chosen this standby, just as it
+        // does when its proxy connects to standbys directly.
         if arrival.epoch == 0, worker.purpose == .reads {
             target = ProxyTarget(epoch: 0, address: local)
             return connectFromAlias(to: local)
@@ -89,7 +92,9 @@ extension Session {
                 "its Postgres is not the writable primary that the forwarding proxy expects "
                     + "(term \(arrival.epoch))")
         }
-        // During a drain the first proxy brings only what may be a cancel, and sessions that it has parked.
+        // An expired route is accepted while a switchover pauses the sessions. At that time the other proxy
+        // forwards only possible cancel requests, and sessions that it had disconnected ahead of the
+        // switchover.
         guard !route.validUntil.isPast || worker.keeper.isHolding else {
             return decline("its Postgres is not accepting new clients at the moment")
         }
@@ -97,18 +102,19 @@ extension Session {
         connectFromAlias(to: route.target.address)
     }
 
-    /// Tells the first proxy that all further bytes are for the client.
+    /// Tells the forwarding proxy that the client is accepted, so that all further bytes are for the client.
     func acceptArrival() {
         guard arrival?.owesVerdict == true else { return }
         arrival?.owesVerdict = false
-        // A connection that has failed is noticed at the next read or write.
+        // A failed write is ignored. The broken connection is noticed at the next read or write.
         _ = try? Sockets.write(client.fd, [HopRequest.accepted])
     }
 
-    /// Ends the session. After the verdict the first proxy sees a server that closes without a word.
+    /// Sends the forwarding proxy the reason why the client is declined, and ends the session. If the client
+    /// was already accepted, no reason is sent, and the forwarding proxy only sees the connection close.
     func decline(_ reason: String) {
         if arrival?.owesVerdict != false {
-            // Without the reason the first proxy still sees the close.
+            // A failed write is ignored. The forwarding proxy still sees the connection close.
             _ = try? Sockets.write(client.fd, [HopRequest.declined] + reason.utf8)
         }
         end()

@@ -1,31 +1,40 @@
 internal import Platform
 
-/// Tells from the server's bytes whether a login fails.
+/// Detects from the server's replies whether a login fails. The proxy then logs the failure with the client's
+/// real address, which Postgres does not see.
 struct LoginWatch {
+    /// What the server's replies so far show about the login.
     enum Outcome: Equatable {
         case open
-        /// The client is in, or was turned away for another reason than who it is.
+        /// The login succeeded, or failed for a reason other than authentication.
         case over
         case failed(state: String)
     }
 
-    /// Inside TLS only lengths show. Postgres greets a client with its parameters in one piece of at least
-    /// 390 bytes. An error takes 110 to 330, and the first request for a password less.
+    /// The thresholds, in bytes, for classifying encrypted replies, of which the proxy sees only the lengths.
+    /// After a successful login Postgres sends its parameters in one piece of at least 390 bytes. An error
+    /// takes 110 to 330 bytes, and the first request for a password takes fewer.
     private static let shortestGreeting = 360
     private static let shortestError = 100
-    /// The SQLSTATE comes right after the severity.
+    /// The number of bytes of an ErrorResponse that are examined. That is enough, because the SQLSTATE comes
+    /// right after the severity.
     private static let keptOfError = 128
 
     let isEncrypted: Bool
-    /// Inside TLS: the server has said more than a request for a password, and has not greeted.
+    /// Whether the server has sent an encrypted reply that is long enough to be an error. If the connection
+    /// closes before the reply of a successful login follows, the login counts as failed.
     private(set) var mayHaveFailed = false
-    /// The start of the current message, and how many bytes of the one before are still to come.
+    /// The bytes read so far of the current message, and the number of bytes of the previous message that
+    /// must still be skipped.
     private var message: [UInt8] = []
     private var skipping = 0
 
     init(isEncrypted: Bool) { self.isEncrypted = isEncrypted }
 
-    /// - Parameter bytes: one read from the server; inside TLS one after the handshake.
+    /// Examines the server's next bytes, and returns the state of the login.
+    ///
+    /// - Parameter bytes: the result of one read from the server. With TLS, only reads after the handshake
+    ///   may be passed.
     mutating func take(_ bytes: [UInt8]) -> Outcome {
         guard isEncrypted else { return takePlain(bytes[...]) }
         mayHaveFailed = mayHaveFailed || bytes.count >= Self.shortestError
@@ -55,7 +64,8 @@ struct LoginWatch {
 }
 
 extension Session {
-    /// Looks at what was just read from the server.
+    /// Examines the bytes that were just read from the server, and logs the login if they show that it
+    /// failed.
     func watchLogin(_ bytes: [UInt8]) {
         guard gate?.tls.isAnswered != false else { return }
         switch login?.take(bytes) {
@@ -65,7 +75,8 @@ extension Session {
         }
     }
 
-    /// The server's connection is about to be closed.
+    /// Stops watching the login, because the connection to the server is about to be closed. An encrypted
+    /// login that appears to have failed is logged now.
     func concludeLogin() {
         if login?.mayHaveFailed == true { reportLogin([("tls", "on")]) }
         login = nil
@@ -82,19 +93,21 @@ extension Session {
     }
 }
 
-/// Bounds the log lines about failed logins, so that one busy address hides no other.
+/// Limits the number of log lines about failed logins. The limit applies to each client address, so that many
+/// failures from one address do not hide those from other addresses.
 struct FailedLogins {
     static let window = Duration.seconds(10)
     static let linesPerAddress = 10
     static let mostAddresses = 50
 
     private var counts: [String: Int] = [:]
-    /// Failures from addresses beyond `mostAddresses`.
+    /// The number of failures from addresses that are not in `counts`, because it already had `mostAddresses`
+    /// entries.
     private var others = 0
 
     var isEmpty: Bool { counts.isEmpty }
 
-    /// Counts a failure, and returns whether it gets a line of its own.
+    /// Counts a failed login from `host`, and returns whether the failure should be logged individually.
     mutating func admit(_ host: String) -> Bool {
         guard counts[host] != nil || counts.count < Self.mostAddresses else {
             others += 1
@@ -104,7 +117,8 @@ struct FailedLogins {
         return counts[host, default: 0] <= Self.linesPerAddress
     }
 
-    /// Ends the window, and returns how many failures of each address got no line.
+    /// Resets the counts at the end of a time window, and returns for each address the number of failures
+    /// that were not logged individually.
     mutating func endWindow() -> [(client: String, count: Int)] {
         defer { self = FailedLogins() }
         let all = counts.sorted { $0.key < $1.key }.map { ($0.key, $0.value - Self.linesPerAddress) }

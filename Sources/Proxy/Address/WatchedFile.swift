@@ -1,7 +1,8 @@
 internal import Glibc
 internal import Platform
 
-/// A file of the agent in the runtime directory, read again whenever it has changed.
+/// Caches the parsed contents of a file that the agent writes to the runtime directory. Each access checks
+/// whether the file has changed, and if so reads it again.
 struct WatchedFile<Value> {
     private static var mostBytes: Int { 1 << 20 }
 

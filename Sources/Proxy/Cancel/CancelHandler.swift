@@ -1,37 +1,42 @@
 internal import Platform
 
-/// Passes a cancel to the server only after the session that it means has begun to hold back the server's
-/// replies.
+/// Coordinates cancel requests for all workers. A request goes to the server only after the session to be
+/// cancelled has begun to hold back the server's replies.
 ///
-/// Postgres reports a commit as done when its wait for standbys is cancelled (protocol: Durability). So from
-/// before the cancel on, the session passes on only what the primary's agent knows to be replicated.
+/// Postgres reports a commit as successful when its wait for synchronous standbys is cancelled
+/// (protocol: Durability), and a failover could then lose that commit. So the session forwards a reply only
+/// after the primary's agent has confirmed that the commits before the reply are replicated.
 ///
-/// `@unchecked Sendable`: all state is touched on the main loop only; workers come in through `post`.
+/// `@unchecked Sendable`: the mutable state is accessed only on the proxy's main event loop. Workers post
+/// their calls to that loop.
 final class CancelHandler: @unchecked Sendable {
+    /// A client's cancel request, while the proxy is looking for the session to be cancelled.
     struct Cancel: Sendable {
-        /// The session that brought the cancel, and its worker.
+        /// The ID of the session on which the cancel request arrived, and the worker that owns that session.
         let session: UInt64
         let worker: Worker
         let request: CancelRequest
-        /// The process and the secret.
+        /// The cancel key: the backend's process ID, followed by its secret.
         let key: [UInt8]
-        /// The connection of the session that the cancel means, if this proxy has found it by the key.
+        /// The server connection of the session to be cancelled; nil unless this proxy has found that session
+        /// by its cancel key.
         let connection: ServerConnection?
         let primary: ProxyTarget
         let giveUpAt = BootClock.now() + Limit.cancel
     }
 
-    /// Where a cancel goes.
+    /// The destination to which a cancel request is forwarded.
     enum Verdict: Sendable {
-        /// The cancel goes to the server. It means the session with this connection.
+        /// The request goes to Postgres. The value is the server connection of the session to be cancelled.
         case server(ServerConnection)
-        /// The session that it means runs through the proxy of the machine that has this address.
+        /// The request goes to the proxy on the machine with this address, because the session to be
+        /// cancelled runs through that proxy.
         case proxy(of: SocketAddress)
         case nowhere
     }
 
     let loop: EventLoop
-    /// Any thread may use these.
+    /// The next four properties are thread-safe, so workers use them directly.
     let keys = CancelKeys()
     let unread = UnreadConnections()
     let certificates = SeenCertificates()
@@ -41,16 +46,18 @@ final class CancelHandler: @unchecked Sendable {
     private var warning = ThrottledWarning()
     private var encryptedWarning = ThrottledWarning()
     private var lastHoldID: UInt64 = 0
-    /// Proxies that did not answer the last request for a hold in time.
+    /// The other proxies that did not answer in time when this proxy last asked them to hold back replies.
     var silentPeers: Set<SocketAddress> = []
-    /// Holds that other proxies have asked for and not ended yet.
+    /// The number of active holds (`ReplyHold`) that other proxies have requested from this proxy.
     var servedHolds = 0
     private(set) var replicatedAt = Instant.distantPast
-    /// This is true while the workers have given up their sessions for a re-exec.
+    /// Whether the sessions have been taken from the workers, because the proxy is about to re-execute
+    /// itself.
     var areSessionsPacked = false {
         didSet { if !areSessionsPacked { for begin in exchange(&waitingForSessions, with: []) { begin() } } }
     }
-    /// The holds that begin when the workers have their sessions again.
+    /// The closures that start the holds that were postponed while `areSessionsPacked` was true. They run
+    /// when the workers have their sessions back.
     var waitingForSessions: [() -> Void] = []
 
     init(loop: EventLoop) { self.loop = loop }
@@ -64,7 +71,9 @@ final class CancelHandler: @unchecked Sendable {
         }
     }
 
-    /// Without an answer the lengths of the records decide alone, so that logins do not depend on the agents.
+    /// Asks the agent whether commits are stalled waiting for standbys, and passes the answer to the session.
+    /// No answer counts as "not stalled", so that logins work without the agents. The lengths of the TLS
+    /// records then decide alone whether a packet may be a cancel request.
     func askWhetherStalled(_ epoch: UInt64, for session: UInt64, of worker: Worker) {
         loop.post { [self] in
             control?.ask(ProxyQuestion(epoch: epoch, .stalled)) { answer in
@@ -73,14 +82,16 @@ final class CancelHandler: @unchecked Sendable {
         }
     }
 
-    /// The server has sent the signal, so the session with this connection is affected now or never.
+    /// Informs the session with this server connection that Postgres has signalled its backend. No later
+    /// signal can come from that cancel request.
     func delivered(to connection: ServerConnection) {
         loop.post { [self] in
             for worker in workers { worker.cancelDelivered(to: connection) }
         }
     }
 
-    /// The cancel will never reach the server.
+    /// Informs the session with this server connection that the cancel request for it will never reach
+    /// Postgres.
     func withdrawn(from connection: ServerConnection) {
         loop.post { [self] in
             for worker in workers { worker.cancelWithdrawn(from: connection) }
@@ -101,7 +112,8 @@ final class CancelHandler: @unchecked Sendable {
 
     // MARK: On the main loop
 
-    /// Asks until the agent answers; `answered` gets nil when it has not by the deadline.
+    /// Repeats a question until the agent answers. `answered` gets nil if the agent has not answered by the
+    /// deadline.
     func ask(
         _ question: ProxyQuestion, until deadline: Deadline, _ answered: @escaping (ProxyAnswer?) -> Void
     ) {
@@ -122,7 +134,7 @@ final class CancelHandler: @unchecked Sendable {
                 + "request, which cannot be forwarded safely at the moment")
     }
 
-    // MARK: The way of a cancel in the clear
+    // MARK: Routing a cancel request that the proxy can read
 
     private func findClient(_ cancel: Cancel) {
         let question = ProxyQuestion(epoch: cancel.primary.epoch, .client(process: cancel.request.process))
@@ -140,12 +152,13 @@ final class CancelHandler: @unchecked Sendable {
         }
     }
 
-    /// Asks one worker after the other for the session that has this connection.
+    /// Asks the workers in `left`, one after the other, to start holding back the replies of the session with
+    /// this server connection. Then it reports the cancel request's destination to the session that sent it.
     private func beginCancelHold(_ connection: ServerConnection, _ cancel: Cancel, _ left: ArraySlice<Worker>)
     {
         guard let worker = left.first else {
-            // A cancel is passed on only once, because the machine that the server sees must have the session
-            // itself.
+            // No worker has the session. The request is forwarded to another proxy at most once, because the
+            // proxy at the client address that Postgres sees must have the session itself.
             let isOwn = cancel.request.isPassedOn || cancel.connection != nil
             let verdict = isOwn ? Verdict.nowhere : .proxy(of: connection.client)
             return cancel.worker.decide(cancel.session, verdict)
@@ -160,8 +173,8 @@ final class CancelHandler: @unchecked Sendable {
 }
 
 extension Worker {
-    /// Asks the agent for a bounded time, and calls `answered` on this worker's thread. The answer is nil
-    /// when none came.
+    /// Asks the agent a question, with retries for up to `time`, and calls `answered` on this worker's
+    /// thread. `answered` gets nil if no answer came in time.
     func ask(
         _ question: ProxyQuestion, within time: Duration = Limit.cancel,
         _ answered: @escaping (ProxyAnswer?) -> Void
@@ -174,7 +187,8 @@ extension Worker {
         }
     }
 
-    /// `@unchecked Sendable`: it is made on the worker's thread, and called there.
+    /// Carries a closure through the main event loop. `@unchecked Sendable` is safe because the closure is
+    /// created and called only on the worker's thread.
     private struct Callback: @unchecked Sendable {
         let answered: (ProxyAnswer?) -> Void
     }

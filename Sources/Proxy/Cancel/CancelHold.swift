@@ -1,27 +1,37 @@
 internal import Platform
 internal import Synchronization
 
-/// The state of a session that holds back its server's replies because a cancel went out for it. Postgres
-/// reports a commit as done when its wait for standbys is cancelled.
+/// The state of a session that holds back its server's replies because a cancel request may affect it.
+///
+/// Postgres reports a commit as successful when its wait for synchronous standbys is cancelled, and a
+/// failover could then lose that commit. So the client gets a reply only after the commits before it are
+/// replicated.
 struct CancelHold: Equatable {
-    /// The epoch of the primary that knows whether a reply is replicated.
+    /// The epoch (election term) of the primary whose agent must confirm that commits are replicated.
     let epoch: UInt64
-    /// Cancels whose signal may still come.
+    /// The number of cancel requests for which Postgres may still signal the backend.
     var underWay = 0
-    /// This is set when a signal has been sent. Where the proxy can't count batches, the hold ends once the
-    /// client has sent a request after this time, and a reply after this time is replicated.
+    /// The time from which a cancel request is assumed to have no further effect; `.never` until a signal has
+    /// been sent. If `lastBatch` can't be used, the hold ends once the client has sent a request after this
+    /// time, and a reply that was read after this time has been released.
     var believedFrom = Instant.never
-    /// The last batch that the client had begun when the last signal was sent, by `MessageFlow.answered`.
-    /// Postgres discards a pending cancel whenever it reads a message, so no later batch can be affected.
-    /// This is nil if some signal may have come later than the proxy knows.
+    /// The number of the last batch that the client had begun to send when the last signal was sent. A batch
+    /// is a group of messages that one ReadyForQuery answers, counted as in `MessageFlow.answered`.
+    ///
+    /// Postgres discards a pending cancel whenever it reads a message, so no later batch can be affected. The
+    /// value is nil if the proxy can't count batches, or if a signal may have come later than the proxy
+    /// knows.
     var lastBatch: Int? = 0
-    /// When the currently held reply was read.
+    /// The time at which the most recently held reply was read from the server.
     var readAt = Instant.zero
-    /// When the client last sent anything. Time alone does not spend a cancel: Postgres keeps it pending
-    /// while it sends the rows of `INSERT … RETURNING` to a slow client, and only then commits.
+    /// The time at which the client last sent anything. The hold can't end by elapsed time alone, because
+    /// Postgres keeps a cancel pending while it sends the rows of `INSERT … RETURNING` to a slow client, and
+    /// commits only afterwards.
     var askedAt = Instant.zero
 
-    /// - Parameter flow: the session's messages so far; nil if the proxy does not read them.
+    /// Returns whether no cancel request can affect the session any more, so that the hold may end.
+    ///
+    /// - Parameter flow: the state of the session's protocol messages; nil if the proxy does not parse them.
     func isOver(after flow: MessageFlow?) -> Bool {
         guard underWay == 0 else { return false }
         guard let flow, !flow.isConfused, let lastBatch else { return min(readAt, askedAt) > believedFrom }
@@ -29,26 +39,27 @@ struct CancelHold: Equatable {
     }
 }
 
-/// What a session has read from its server and not passed on yet.
+/// Describes a reply that a session has read from its server, and is holding back from the client.
 struct HeldReply {
-    /// Counts the session's held replies, so that a late answer about one does not release the next.
+    /// The sequence number of this reply among the session's held replies. It prevents a late confirmation
+    /// for one reply from releasing the next reply.
     let number: UInt64
-    /// The epoch of the primary that knows whether the reply is replicated.
+    /// The epoch (election term) of the primary whose agent must confirm that commits are replicated.
     let epoch: UInt64
-    /// The holds that it waits for.
+    /// The IDs of the proxy-wide holds (`ReplyHold`) that delay this reply.
     var holds: Set<UInt64>
     let readAt = BootClock.now()
 }
 
-/// A session's connection to a server, by its two ends.
+/// Identifies a session's connection to a server by the addresses of its two ends.
 struct ServerConnection: Hashable, Sendable {
     let server: SocketAddress
     let client: SocketAddress
 }
 
 extension Session {
-    /// The session's connection to its server. Both ends count, because the kernel gives the same port to
-    /// connections that lead to different places.
+    /// The session's connection to its server; nil unless the session is relaying. Both ends are needed to
+    /// identify it, because the kernel reuses a local port for connections to different destinations.
     var connection: ServerConnection? {
         guard stage == .relaying, !packet.isCancel, let serverAddress, let seenAs else { return nil }
         return ServerConnection(server: serverAddress, client: seenAs)
@@ -59,7 +70,10 @@ extension Session {
         cancelHold?.underWay += 1
     }
 
-    /// - Parameter isCertain: the signal is known to have been sent already, if it is sent at all.
+    /// Records that a cancel request for this session was sent to the server.
+    ///
+    /// - Parameter isCertain: true if the server has finished with the request, so that no signal can come
+    ///   later.
     func cancelDelivered(isCertain: Bool) {
         cancelHold?.underWay -= 1
         cancelHold?.believedFrom = BootClock.now() + Limit.cancelHold
@@ -69,7 +83,7 @@ extension Session {
 
     func cancelWithdrawn() {
         cancelHold?.underWay -= 1
-        // No cancel was delivered, so the next reply ends the hold.
+        // No cancel request reached the server, so the hold may end with the next reply.
         if cancelHold?.underWay == 0, cancelHold?.believedFrom == .never {
             cancelHold?.believedFrom = .zero
             noteRequest()
@@ -77,18 +91,20 @@ extension Session {
         endCancelHoldIfOver()
     }
 
-    /// Postgres has warned that a commit no longer waits for the standbys. The cancel may have come from
-    /// `pg_cancel_backend()`, which the proxy does not see.
+    /// Starts to hold back replies, because Postgres has warned that a commit's wait for synchronous standbys
+    /// was cancelled. The cancel may have come from `pg_cancel_backend()`, which the proxy does not see.
     func holdAfterCancelledWait() {
         guard cancelHold == nil else { return }
-        // A session on the port for reads may have a server that was promoted since. No agent answers for
-        // epoch 0.
+        // Look the epoch up by address, because the server of a session on the read port may have been
+        // promoted. If the server is not the known primary, epoch 0 is used. No agent confirms replication
+        // for that epoch, so the reply is never released.
         let primary = worker.primaryRoute?.target
         let epoch = primary?.address == target?.address ? primary?.epoch : nil
         cancelHold = CancelHold(epoch: epoch ?? 0, believedFrom: .zero)
     }
 
-    /// Notes that the client has sent something.
+    /// Records the time at which the client sent data, if the session is holding back replies after a cancel
+    /// request.
     func noteRequest() { cancelHold?.askedAt = BootClock.now() }
 
     func endCancelHoldIfOver() {
@@ -97,8 +113,9 @@ extension Session {
 
     var mustHoldReplies: Bool { cancelHold != nil || !holds.isEmpty }
 
-    /// Keeps what was just read until it is replicated. Under a `ReplyHold` alone it waits as long as that
-    /// hold lasts.
+    /// Holds back the reply that was just read, until the commits before it are replicated. After a cancel
+    /// request for this session, the session is terminated if that takes too long. If only a proxy-wide
+    /// `ReplyHold` applies, the reply waits at most until that hold ends.
     func holdBack() {
         guard let epoch = cancelHold?.epoch ?? holds.values.max() else { return }
         cancelHold?.readAt = BootClock.now()
@@ -117,7 +134,7 @@ extension Session {
         }
     }
 
-    /// Passes the held reply to the client, now that it is safe.
+    /// Forwards the held reply to the client. The caller has established that this is safe.
     func passOn() {
         guard heldReply != nil else { return }
         setTimer(nil)

@@ -2,8 +2,11 @@ internal import Glibc
 internal import Platform
 internal import Synchronization
 
-/// For each followed session of this proxy: the cancel key that its client has, and that of its present
-/// server process. A key is the body of BackendKeyData; it is empty while the session has no server.
+/// Maps the cancel key that a client was given at login to the key of its session's current backend. The two
+/// differ after the session has moved to a new primary. The map covers the sessions whose messages this proxy
+/// parses.
+///
+/// A key is the body of a BackendKeyData message. The current key is empty while the session has no server.
 final class CancelKeys: Sendable {
     private struct Entry {
         let current: [UInt8]
@@ -18,7 +21,8 @@ final class CancelKeys: Sendable {
         let (given, worker) = (followed.flow.cancelKey, followed.worker)
         let entry = Entry(
             current: current, worker: worker, session: followed.session.id, isKept: followed is KeptSession)
-        // A cancel on the port for reads goes to every server that it could be for.
+        // Keys are recorded only for the write port. A cancel request on the read port is simply sent to
+        // every server that it could be for.
         if !given.isEmpty, worker.purpose == .writes { keys.withLock { $0[given] = entry } }
     }
 
@@ -28,11 +32,12 @@ final class CancelKeys: Sendable {
         keys.withLock { ($0.values.count(where: \.isKept), $0.values.count(where: \.current.isEmpty)) }
     }
 
-    /// Shows a cancel to its session, which may hold the statement itself.
+    /// Finds the session with the cancel key `given`, and lets that session handle the cancel request first,
+    /// because the statement may still be waiting in the proxy.
     ///
-    /// - Parameter done: called on the asker's thread with the key for the server, which is empty when no
-    ///   server needs the cancel.
-    /// - Returns: false when this proxy has no such session.
+    /// - Parameter done: called on the thread of `asker` with the key to send to the server. The key is empty
+    ///   if no server needs the request.
+    /// - Returns: false if this proxy has no session with that key.
     fileprivate func cancel(
         _ given: [UInt8], for asker: Session, _ done: @escaping @Sendable (Session, [UInt8]) -> Void
     ) -> Bool {
@@ -53,15 +58,17 @@ final class CancelKeys: Sendable {
     }
 }
 
-/// How a cancel finds a session that has moved. One proxy asks the others with the cancel's packet under
-/// `CancelRequest.lookupCode`, and the one that has the session answers `K` and the present key.
+/// The steps by which a cancel request finds a session that has moved to a new primary, and so has a new
+/// cancel key. A proxy that does not have the session sends the cancel packet to the other proxies, with the
+/// code `CancelRequest.lookupCode`. The proxy that has the session answers `K`, followed by the current key.
 extension Session {
     fileprivate static let found = UInt8(ascii: "K")
     var givenKey: [UInt8] {
         Array(received.prefix(Int(bigEndianBytes: received.prefix(4))).dropFirst(8))
     }
 
-    /// Replaces the key in `received` if its session has moved, and calls `next` unless this session ends.
+    /// Replaces the key in the cancel packet in `received` with the current key of the session to be
+    /// cancelled, and then calls `next`. If no server needs the request, this session ends instead.
     func translate(_ request: CancelRequest, then next: @escaping @Sendable (Session, CancelRequest) -> Void)
     {
         guard !request.isPassedOn, worker.purpose == .writes else { return next(self, request) }
@@ -91,7 +98,7 @@ extension Session {
 
     func answerLookup() {
         let answer = { @Sendable (session: Session, key: [UInt8]) in
-            // Without an answer the other proxy takes the key as it is.
+            // A failed write is ignored. The other proxy then uses the client's key unchanged.
             _ = try? Sockets.write(session.client.fd, [Session.found] + key)
             session.end()
         }
@@ -101,7 +108,10 @@ extension Session {
 }
 
 extension Worker {
-    /// - Parameter done: called once, and never before this returns.
+    /// Asks the proxy at `peer` for the current cancel key of the session whose client was given `key`.
+    ///
+    /// - Parameter done: called once, and never before this method returns. It gets nil if that proxy has no
+    ///   such session or does not answer in time.
     func lookUp(
         _ key: [UInt8], at peer: SocketAddress, within time: Duration, _ done: @escaping ([UInt8]?) -> Void
     ) {

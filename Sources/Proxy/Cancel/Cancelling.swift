@@ -8,24 +8,26 @@ extension Session {
         translate(request) { session, request in
             let worker = session.worker
             session.unread = nil
-            // Another proxy passes on only what is meant for the primary.
+            // A request that another proxy forwarded is always meant for the primary.
             session.cancelling =
                 request.isPassedOn ? worker.primaryRoute.map { [$0.target] } ?? [] : worker.cancellable
             session.cancelNext(request)
         }
     }
 
-    /// Turns to the next server that could be meant.
+    /// Sends the cancel request to the next server that it could be for, or ends the session if no server is
+    /// left.
     func cancelNext(_ request: CancelRequest) {
         closeServer()
         setTimer(nil)
         guard !cancelling.isEmpty else { return end() }
         let next = cancelling.removeFirst()
         target = next
-        // No commit waits for replication on a standby, and a server ignores a cancel that is not meant for
-        // it.
+        // A standby can get the request at once. No commit waits for replication on a standby, and Postgres
+        // ignores a cancel request for a backend that it does not have.
         if next.isStandby { return connect(to: next.address) }
-        // The pooler's own cancel comes back to us by the unix socket.
+        // A pooler can get the request at once too. The pooler then sends its own cancel request through the
+        // Unix socket of its local proxy, which protects the session at that point.
         if let pooler = pooler(beside: next) { return connect(to: pooler) }
         stage = .cancelling
         worker.cancelHandler.take(
@@ -34,7 +36,8 @@ extension Session {
                 primary: next))
     }
 
-    /// The server never got the cancel, so no session needs to hold anything back.
+    /// Reports that the server never got the cancel request, so that the session to be cancelled can stop
+    /// holding back its replies.
     func withdrawCancel() {
         if let cancelled { worker.cancelHandler.withdrawn(from: cancelled) }
         cancelled = nil
@@ -49,19 +52,23 @@ extension Session {
             connect(to: target.address)
         case .proxy(let client):
             received = CancelRequest.packet(received, passedOn: true)
-            // A session that comes from an alias belongs to the proxy beside the primary.
+            // If Postgres sees the session coming from an alias (a loopback address that stands for a
+            // client's network), the session belongs to the proxy on the primary's machine.
             let last = client.isAlias ? worker.primaryRoute?.proxy : nil
             guard let proxy = last ?? worker.options.ports[.writes].map(client.withPort) else { return end() }
             connect(to: proxy)
         }
     }
 
-    /// A key that the client has encrypted goes to Postgres encrypted too. Other proxies take it only in
-    /// clear.
+    /// Whether the cancel request must be sent to the server inside TLS. If the client encrypted its cancel
+    /// key, the key is also encrypted on the way to Postgres. Other proxies accept the request only
+    /// unencrypted.
     var sendsCancelInsideTLS: Bool { clientTLS != nil && (cancelled != nil || target?.isStandby == true) }
 
+    /// Sends the cancel request on the open connection, and waits for the server to close that connection.
     func signal() {
-        // A standby may have become the primary since it was chosen, and commits there wait for standbys.
+        // A standby that was promoted after it was chosen must not get the request. A commit there may be
+        // waiting for synchronous standbys, and no session is holding back its replies.
         guard let server, let target, !target.isStandby || worker.current(target) == target,
             received.withUnsafeBytes({ toServer.write($0, to: server.fd, through: serverTLS) }) == .goOn,
             !toServer.isBlocked
@@ -72,8 +79,8 @@ extension Session {
         wantServer(.read)
     }
 
-    /// Whether the signal was sent, or still will be, is not known. At a standby that does no harm, and
-    /// another server may be meant.
+    /// Handles a failure after which it is unknown whether the server has signalled the backend, or still
+    /// will. On a standby that is harmless, so the next server is tried. Otherwise this session ends.
     private func signalLost() {
         guard target?.isStandby == true, case .cancel(let request) = packet else { return end() }
         cancelNext(request)

@@ -1,12 +1,17 @@
 internal import Glibc
 internal import Platform
 
-/// Takes a first packet inside TLS, which may be a cancel for any session, safely to the primary.
+/// Safely delivers to the primary the first packet of a TLS connection that the proxy can't decrypt. That
+/// packet may be a cancel request for any session, and could make Postgres acknowledge a commit that is not
+/// replicated.
 ///
-/// Every proxy of the cluster begins a `ReplyHold` before the server gets the packet, and ends it when this
-/// proxy knows what the packet was.
+/// Before the server gets the packet, every proxy of the cluster starts a `ReplyHold`, which holds back the
+/// primary's replies. The holds end when this proxy knows what the packet was. A *mark* identifies a snapshot
+/// of all backends, from which the primary's agent later determines the sessions that the packet may have
+/// affected.
 ///
-/// `@unchecked Sendable`: all state is touched on the main loop only; the session's worker posts to it.
+/// `@unchecked Sendable`: the state is accessed only on the proxy's main event loop. The session's worker
+/// posts its calls to that loop.
 final class EncryptedCancel: @unchecked Sendable {
     private let session: UInt64
     private let worker: Worker
@@ -15,7 +20,7 @@ final class EncryptedCancel: @unchecked Sendable {
     private let giveUpAt = BootClock.now() + Limit.cancel
     private var hold: ReplyHold?
     private var peers: [PeerHold] = []
-    /// The packet is neither delivered nor given up.
+    /// Whether the packet is still waiting: it has been neither delivered nor abandoned.
     private var isWaiting = true
     private var laterMark: UInt64?
 
@@ -25,7 +30,10 @@ final class EncryptedCancel: @unchecked Sendable {
         (self.session, self.worker, self.primary, self.finding) = (session, worker, primary, finding)
     }
 
-    /// - Parameter peers: the other members' proxies; nil when the agents cannot support a hold.
+    /// Starts the steps that lead to the delivery of the packet.
+    ///
+    /// - Parameter peers: the addresses of the other members' proxies; nil if the agents do not support a
+    ///   cluster-wide hold.
     func begin(peers: [SocketAddress]?) {
         cancelHandler.loop.post { [self] in
             ask(peers == nil ? .alone : .mark) { [self] answer in
@@ -47,7 +55,8 @@ final class EncryptedCancel: @unchecked Sendable {
         }
     }
 
-    /// Ends when the server has closed its side of `fd`, which this call takes over.
+    /// Ends the holds once the server has closed its side of the connection `fd`, or after a timeout. This
+    /// method takes ownership of `fd`, and closes it.
     func end(whenClosed fd: Int32?) {
         guard let fd, fd >= 0 else { return end(.unknown) }
         Sockets.shutdownWriting(fd)
@@ -75,8 +84,9 @@ final class EncryptedCancel: @unchecked Sendable {
         hold?.begin { count(addresses.count, isSafe: true) }
         let hasAliases = clientHosts?.contains { SocketAddress(host: $0, port: 0)?.isAlias == true } ?? true
         peers = addresses.enumerated().map { index, address in
-            // The sessions of a proxy on a loopback address come from 127.0.0.1, whichever address it has.
-            // Those that come from an alias belong to the proxy beside the primary.
+            // Find out whether this proxy may have sessions with the primary. Postgres sees the sessions of a
+            // proxy on any loopback address as coming from 127.0.0.1. Sessions from an alias (a loopback
+            // address that stands for a client's network) belong to the proxy on the primary's machine.
             let hasSessions =
                 address.isLoopback || hasAliases && address.host == primary.address.host
                 || clientHosts?.contains(address.host) ?? true
@@ -86,13 +96,19 @@ final class EncryptedCancel: @unchecked Sendable {
         }
     }
 
-    /// While commits are stalled, any session that runs during the cancel may be closed. But the held replies
-    /// soon leave those with short statements idle, and a mark from then on clears them.
+    /// Delivers the packet as soon as commits are confirmed as replicated, or else after a short delay and a
+    /// second snapshot of the backends.
+    ///
+    /// While commits are stalled, any session that runs a statement during the cancel may be terminated.
+    /// During the delay, sessions with short statements become idle because their replies are held back. The
+    /// second snapshot shows that they are unaffected.
     private func deliverOnceQuiet() {
-        // Commits that are only slow close no session, and logins should not wait for them.
+        // If replication was confirmed a moment ago, commits are at worst slow, which terminates no session.
+        // A likely login is then delivered without waiting.
         if finding == .likelyLogin, cancelHandler.replicatedAt.elapsed < Limit.answer { return deliver() }
         var go: ((UInt64?) -> Void)? = { [self] mark in
-            // A mark from after the delivery would miss what the cancel has done.
+            // Ignore a snapshot that was taken after the delivery, because it would miss the effects of the
+            // cancel.
             guard isWaiting else { return }
             laterMark = mark
             deliver()
@@ -107,8 +123,9 @@ final class EncryptedCancel: @unchecked Sendable {
         }
     }
 
-    /// Some proxy cannot hold back its replies. So what looks like a cancel goes on only while commits are
-    /// replicated. A login must get in even then: it may be the operator's.
+    /// Delivers the packet although some proxy cannot hold back its replies. A packet that looks like a
+    /// cancel request is delivered only after the agent confirms that commits are being replicated. A likely
+    /// login is delivered at once, because an operator must be able to log in while replication is stalled.
     private func deliverOnceReplicated() {
         if finding == .likelyLogin { return deliver() }
         ask(.copies) { [self] _ in deliver() }

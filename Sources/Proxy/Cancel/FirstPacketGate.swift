@@ -1,32 +1,40 @@
 internal import Glibc
 internal import Platform
 
-/// Decides when the first packet inside TLS goes to the primary. That packet may be a cancel.
+/// The state with which a session decides when to forward the first packet of a TLS connection that the proxy
+/// can't decrypt. That packet may be a cancel request, which could make the primary acknowledge a commit that
+/// is not replicated (docs/internals/cancels.md).
 struct FirstPacketGate {
+    /// How far the handling of the first encrypted packet has progressed.
     enum Step {
         case following
-        /// The last proxy decides. This one only sees whether the client logs in.
+        /// The connection goes to a pooler or to another proxy, so the proxy on the server's machine makes
+        /// the decision. This proxy only watches whether the client logs in.
         case watching
-        /// The packet waits until the proxies hold back the primary's replies.
+        /// The packet waits until all proxies are holding back the primary's replies.
         case preparing(EncryptedCancel)
-        /// The server has the packet, and the proxies wait to hear what it was.
+        /// The server has the packet. The proxies hold back replies until they learn whether it was a login
+        /// or a cancel request.
         case delivered(EncryptedCancel)
     }
 
     var tls = TLSOpening()
     var step = Step.following
     var isAsking = false
-    /// The newest answer to whether commits are stalled, and until when it counts.
+    /// The agent's latest answer to whether commits are stalled waiting for standbys, and the time until
+    /// which that answer is valid.
     var isStalled = false
     var knownUntil = Deadline.zero
-    /// Set while the packet waits for a primary to be named.
+    /// The time at which the session ends if the packet is still waiting for a primary to be known; nil if
+    /// the packet has not had to wait for that.
     var giveUpAt: Deadline?
 }
 
 extension Session {
     // MARK: Before the server has the packet
 
-    /// Looks at what was just read from the client, and sets `toServer.isHeld` while that has to wait.
+    /// Examines the bytes that were just read from the client, and sets `toServer.isHeld` if they must not be
+    /// forwarded yet.
     func gateClientBytes() {
         gate?.tls.takeFromClient(toServer.pending)
         decideAtGate()
@@ -48,16 +56,20 @@ extension Session {
             return cancel.begin(peers: worker.peerProxies)
         }
         if isKnown || worker.peerProxies == nil { return }
-        // The agent is asked during the handshake already, so that a login seldom waits for the answer.
+        // Ask the agent whether commits are stalled while the TLS handshake is still running, so that a login
+        // seldom has to wait for the answer.
         toServer.isHeld = finding != .handshake
         if !gate.isAsking { worker.cancelHandler.askWhetherStalled(primary.epoch, for: id, of: worker) }
         self.gate?.isAsking = true
     }
 
-    /// No commit waits at a standby. But while no primary is named, this one may have been promoted.
+    /// Decides whether the packet may go to a server that was chosen as a standby. A cancel is harmless on a
+    /// standby, where no commit waits for replication. But while no primary is known, the server may have
+    /// been promoted, so a suspicious packet waits.
     private func decideAtStandby(isKnownStandby: Bool) {
         guard let gate else { return }
-        // This node's agent names its own server as the primary before any client of 5432 gets there.
+        // The rule is less strict for a local server. If that server is promoted, this node's agent names it
+        // as the primary before any client of the write port can reach it.
         let isLocal = leg == .alias || seenAs?.host == serverAddress?.host
         let harmless: TLSOpening.Finding = isLocal ? .possibleCancel : .likelyLogin
         if isKnownStandby || gate.tls.finding <= harmless { return }
@@ -80,9 +92,10 @@ extension Session {
         decideAgain()
     }
 
-    /// Lets the waiting packet go to the server.
+    /// Forwards the waiting packet to the server.
     ///
-    /// - Parameter isWatched: proxies hold back replies until they hear what the packet was.
+    /// - Parameter isWatched: true if the proxies are holding back replies until they learn what the packet
+    ///   was.
     func deliverFirstPacket(isWatched: Bool) {
         guard case .preparing(let cancel) = gate?.step else { return }
         if isWatched {
@@ -99,7 +112,8 @@ extension Session {
 
     // MARK: Afterwards
 
-    /// Looks at what was just read from the server.
+    /// Examines the bytes that were just read from the server, to find out whether the first packet was a
+    /// login or a cancel request.
     func gateServerBytes() {
         let wasAnswered = gate?.tls.isAnswered
         gate?.tls.takeFromServer(toClient.pending)
@@ -110,7 +124,8 @@ extension Session {
         case .delivered:
             if gate.tls.isLogin { return reportFirstPacket(.login) }
             if toClient.isEnding { return reportFirstPacket(.signalled) }
-            // A login without a password gets one answer only, as does a cancel whose alert is padded.
+            // One reply is ambiguous: it can be a login without a password, or the padded TLS alert after a
+            // cancel request. Assume a cancel unless a second reply follows soon.
             if wasAnswered != gate.tls.isAnswered {
                 afterDelay(Limit.secondAnswer) { $0.reportFirstPacket(.signalled) }
             }
@@ -123,7 +138,8 @@ extension Session {
         cancel.end(outcome)
     }
 
-    /// The session ends. The server may still act on a packet that it has, until it closes its side.
+    /// Removes the gate, because the connection to the server is being closed. If the server already has the
+    /// packet, it may still act on it, so the proxies hold back replies until the server closes its side.
     func abandonGate() {
         switch gate?.step {
         case .preparing(let cancel): cancel.end(.login)
@@ -133,7 +149,8 @@ extension Session {
         gate = nil
     }
 
-    /// A timer beside the session's own, which a held reply may need. It does nothing once the gate is gone.
+    /// Calls `expired` after the delay, unless the gate has been removed by then. It does not use the
+    /// session's own timer, which a held reply may need.
     private func afterDelay(_ delay: Duration, _ expired: @escaping (Session) -> Void) {
         worker.loop.after(delay) { [weak self] in
             if let self, gate != nil { expired(self) }

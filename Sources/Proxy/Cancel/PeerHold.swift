@@ -1,10 +1,13 @@
 internal import Glibc
 internal import Platform
 
-/// The first packet with which one proxy asks another for a `ReplyHold`, on the port of the clients.
+/// The packet with which one proxy asks another proxy to hold back the primary's replies (see `ReplyHold`).
+/// It is sent to the other proxy's client port, in place of a startup packet.
 ///
-/// The other proxy answers `H` once it holds. Then it gets one byte, the `ReplyHold.Outcome`, and may get
-/// a later mark with it. Judging by the first mark, as release 0.4 does, only holds more sessions.
+/// The other proxy answers `H` once the hold is in force. To end the hold, the asking proxy sends one byte,
+/// the `ReplyHold.Outcome`, optionally followed by a later `mark` (the ID of a snapshot of the primary's
+/// backends). Release 0.4 ignores the later mark, which is safe, because the first mark only makes it hold
+/// more sessions.
 struct HoldRequest: Equatable {
     static let code: UInt32 = 80_877_199
     static let length = 24
@@ -18,11 +21,14 @@ struct HoldRequest: Equatable {
     }
 }
 
-/// The asking side of a `HoldRequest`. Used on the main loop only.
+/// Sends a `HoldRequest` to one other proxy, and later ends that proxy's hold. Used only on the main event
+/// loop.
 final class PeerHold {
+    /// How the other proxy responded to the request.
     enum Answer {
         case holding
-        /// Something else answers there, or the proxy turns the request away.
+        /// The other end answered with something other than `H`: it is not a proxy, or it rejected the
+        /// request.
         case refused
         case absent
     }
@@ -30,12 +36,16 @@ final class PeerHold {
     private let address: SocketAddress
     private let cancelHandler: CancelHandler
     private var answered: ((Answer) -> Void)?
-    /// Set once the other proxy holds.
+    /// The socket to the other proxy. It is set from the time that proxy confirms the hold until the hold is
+    /// ended.
     private var connection: Int32?
     private var ending: [UInt8]?
 
-    /// - Parameter answered: a proxy that did not answer the last request in time is first told as absent,
-    ///   so that a dead machine does not slow down each login. Its answer to this one follows.
+    /// Connects to the proxy at `address` and sends the request.
+    ///
+    /// - Parameter answered: called with the proxy's answer. If the proxy did not answer the previous request
+    ///   in time, `answered` is first called with `.absent`, so that a dead machine does not delay every
+    ///   login. A second call then brings the actual answer.
     init(
         _ request: HoldRequest, to address: SocketAddress, cancelHandler: CancelHandler,
         answered: @escaping (Answer) -> Void
@@ -69,7 +79,8 @@ final class PeerHold {
             cancelHandler.silentPeers.insert(address)
         }
         guard byte == HoldRequest.holding else {
-            // A proxy that reads the request late must not take the close for a lost outcome.
+            // Send the outcome "no cancel" before closing. Otherwise a proxy that reads the request late
+            // would treat the outcome as unknown, and keep holding all its sessions.
             send([ReplyHold.Outcome.login.rawValue], on: fd)
             return tell(byte == nil ? .absent : .refused)
         }
@@ -83,17 +94,19 @@ final class PeerHold {
     }
 
     private func send(_ ending: [UInt8], on fd: Int32) {
-        // A proxy that does not get the byte takes the outcome for unknown, which is safe.
+        // A failed write is ignored. The other proxy then treats the outcome as unknown, which is safe.
         _ = try? Sockets.write(fd, ending)
         close(fd)
     }
 }
 
 extension Session {
-    /// Another proxy asks for a hold. The connection goes to the main loop.
+    /// Handles another proxy's request for a hold: passes a duplicate of the socket to the main event loop,
+    /// and ends this session.
     func serve(_ request: HoldRequest) {
         defer { end() }
-        // Bytes after the request are its outcome: the other proxy has stopped waiting.
+        // If bytes follow the request, they are its outcome. The other proxy has then stopped waiting, and no
+        // hold is needed.
         guard received.count == HoldRequest.length, let primary = worker.primaryRoute?.target,
             primary.epoch == request.epoch
         else { return }
@@ -125,7 +138,8 @@ extension CancelHandler {
 }
 
 extension EventLoop {
-    /// Calls `done` once: with true when `fd` is ready, with false at the deadline or if it can't be watched.
+    /// Waits for one event on `fd`, and calls `done` once. `done` gets true when `fd` is ready, and false at
+    /// the deadline or if `fd` can't be watched.
     func once(_ fd: Int32, _ interest: Interest, until deadline: Deadline, _ done: @escaping (Bool) -> Void) {
         let timer = at(deadline) { [unowned self] in
             unwatch(fd)

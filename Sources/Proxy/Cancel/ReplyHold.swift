@@ -1,17 +1,23 @@
 internal import Platform
 
-/// Makes all sessions of this proxy with the primary hold back its replies, while a packet that may be a
-/// cancel for any of them is on its way. A followed session holds only what can acknowledge a commit.
-/// A held reply goes on when it is replicated or when the hold ends.
+/// Makes all of this proxy's sessions with the primary hold back the primary's replies, while an encrypted
+/// packet that may cancel any of them is being delivered. This keeps a client from seeing a commit
+/// acknowledged whose wait for synchronous standbys was cancelled.
 ///
-/// Used on the main loop only.
+/// A session whose messages the proxy parses holds back only replies that can acknowledge a commit. A held
+/// reply is released when the commits before it are replicated, or when the hold ends without having affected
+/// the session.
+///
+/// Used only on the main event loop.
 final class ReplyHold {
+    /// What became of the encrypted packet. The raw value is the byte that one proxy sends to another.
     enum Outcome: UInt8 {
-        /// The server got no cancel.
+        /// The server got no cancel request: the packet was a login, or was never delivered.
         case login = 0x4C
-        /// The server is done with the packet. If it was a cancel, the signal is sent.
+        /// The server has finished with the packet. If the packet was a cancel request, the backend has been
+        /// signalled.
         case signalled = 0x53
-        /// The signal may still come.
+        /// The result is unknown, so the server may still signal a backend.
         case unknown = 0x55
     }
 
@@ -20,15 +26,21 @@ final class ReplyHold {
     private let primary: ProxyTarget
     private let mark: UInt64
 
-    /// - Parameter mark: names what the primary's agent noted of the sessions before the packet went out.
+    /// Creates a hold, which takes effect when `begin` is called.
+    ///
+    /// - Parameter mark: the ID of the snapshot of all backends that the primary's agent took before the
+    ///   packet was sent.
     init(cancelHandler: CancelHandler, primary: ProxyTarget, mark: UInt64) {
         (self.cancelHandler, self.primary, self.mark) = (cancelHandler, primary, mark)
         id = cancelHandler.nextHoldID()
     }
 
-    /// - Parameter done: called once every session holds.
+    /// Starts the hold in all workers.
+    ///
+    /// - Parameter done: called once every session is holding back its replies.
     func begin(_ done: @escaping () -> Void) {
-        // A packed session is in no worker, and would come back without the hold if the re-exec fails.
+        // While the proxy prepares to re-execute itself, the sessions belong to no worker. If the re-exec
+        // failed, they would resume without the hold, so the hold waits until they are back.
         guard !cancelHandler.areSessionsPacked else {
             return cancelHandler.waitingForSessions.append { self.begin(done) }
         }
@@ -49,9 +61,13 @@ final class ReplyHold {
         }
     }
 
+    /// Ends the hold in all workers. Sessions that the cancel may have affected continue to hold back replies
+    /// on their own.
+    ///
     /// - Parameters:
-    ///   - ports: the ports of the sessions that the cancel may have touched; nil for all.
-    ///   - isCertain: no signal can come any more.
+    ///   - ports: the client ports, as Postgres sees them, of the sessions that may be affected; nil for all
+    ///     sessions.
+    ///   - isCertain: true if no signal can come any more.
     private func release(touchedPorts ports: Set<UInt16>?, isCertain: Bool = true) {
         for worker in cancelHandler.workers { worker.endHold(id, touchedPorts: ports, isCertain: isCertain) }
     }
@@ -64,7 +80,8 @@ extension Worker {
         loop.post { [self] in
             for session in sessions.values where session.canBeCancelled(at: primary.address) {
                 session.holds[id] = primary.epoch
-                // A reply that went on during this hold would bring a statement, which counts as touched.
+                // A reply that is already held waits for this hold too. If it were released now, the client
+                // would send a new statement, and the session would count as affected by the cancel.
                 if let reply = session.heldReply, reply.readAt.elapsed < Limit.furtherHolds {
                     session.heldReply?.holds.insert(id)
                 }
@@ -83,7 +100,8 @@ extension Worker {
 }
 
 extension Session {
-    /// A client has no key to cancel with before the server has answered its login.
+    /// Returns whether a cancel request to the server at `address` could affect this session. A client has no
+    /// cancel key until the server has answered its login.
     fileprivate func canBeCancelled(at address: SocketAddress) -> Bool {
         stage == .relaying && serverAddress == address && gate?.tls.isAnswered != false
     }

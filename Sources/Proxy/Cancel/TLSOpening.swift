@@ -1,26 +1,31 @@
-/// Follows the TLS record headers of a connection until its first packet is through.
+/// Tracks the TLS record headers of a connection that the proxy can't decrypt, until the server has answered
+/// the client's first packet.
 ///
-/// The proxy cannot read that packet. The lengths of the records tell whether it could be a CancelRequest,
-/// and the server's answers tell afterwards that it was a login.
+/// The lengths of the client's records show whether that packet could be a CancelRequest. The server's
+/// replies show afterwards whether it was a login.
 struct TLSOpening {
-    /// What the bytes that the client has sent so far may complete. The finding only ever rises.
+    /// What the client's records so far may contain, ordered by the likelihood of a cancel request. The value
+    /// for one connection never decreases.
     enum Finding: Comparable {
-        /// Nothing but the handshake, or too few bytes for any packet, such as the alert of an orderly close.
+        /// The client has sent only the handshake, or too few bytes for any packet, such as the alert that
+        /// closes TLS.
         case handshake
-        /// Perhaps the first packet, with a length that no known cancel has.
+        /// The client may have sent its first packet, and the length matches no known cancel request.
         case likelyLogin
-        /// A packet that has a cancel's length, or whose length is hidden by padding.
+        /// The packet has the length of a cancel request, or padding hides its length.
         case possibleCancel
-        /// A packet too short for a login that names its user and its database.
+        /// The packet has the length of the shortest cancel request, which is too short for a login with a
+        /// user and a database.
         case cancel
     }
 
-    /// Splits one direction into records.
+    /// Finds the TLS record headers in the byte stream of one direction.
     private struct Records {
         private var header: [UInt8] = []
         private var left = 0
 
-        /// - Returns: the headers that these bytes complete.
+        /// Consumes the next bytes of the stream, and returns the type and length of each record whose header
+        /// they complete.
         mutating func take(_ bytes: [UInt8]) -> [(type: UInt8, length: Int)] {
             var (found, index): ([(type: UInt8, length: Int)], Int) = ([], 0)
             while index < bytes.count {
@@ -43,39 +48,48 @@ struct TLSOpening {
     private static let changeCipherSpec: UInt8 = 20
     private static let handshake: UInt8 = 22
     private static let data: UInt8 = 23
-    /// In bytes: the cancel of protocol 3.0, and that of 3.2 with the key that Postgres 18 hands out.
+    /// The lengths of a cancel request in bytes: in protocol 3.0, and in protocol 3.2 with the longer key
+    /// that Postgres 18 issues.
     private static let shortCancel = 16
     private static let longCancel = 44
-    /// TLS 1.3 adds the content type and a tag to each record.
+    /// The number of bytes that TLS 1.3 adds to the content of each record: the content type and the
+    /// authentication tag.
     private static let overhead = 17
-    /// TLS 1.3: a Certificate message without a certificate.
+    /// The length of the TLS 1.3 record that holds a Certificate message without a certificate.
     private static let noCertificate = 25
-    /// TLS 1.3: Finished with SHA-256 and SHA-384, and the latter with Java's 16 bytes of padding.
+    /// The lengths of the TLS 1.3 record that holds the Finished message: with SHA-256, with SHA-384, and
+    /// with SHA-384 and Java's 16 bytes of padding.
     private static let finished = [53, 69, 85]
-    /// TLS 1.3: `noCertificate` and Finished in one record.
+    /// The lengths of a TLS 1.3 record that holds both an empty Certificate message and the Finished message.
     private static let finishedWithoutCertificate = [61, 77]
-    /// TLS 1.2: Finished is a message of 16 bytes. Only CBC ciphers make a longer record of it than this.
+    /// The longest TLS 1.2 record for the 16-byte Finished message without padding. A longer record indicates
+    /// a CBC cipher, which pads its records.
     private static let longestUnpaddedFinished = 40
-    /// A server's alert, or its one byte of answer to a request for encryption, is no longer than this.
+    /// The maximum length of a record that holds a server's alert, or its one-byte answer to a request for
+    /// encryption.
     private static let longestAlert = 25
 
     private(set) var finding = Finding.handshake
-    /// The server has answered the first packet. If that was a cancel, the answer is a padded alert.
+    /// Whether the server has answered the first packet. If the packet was a cancel request, the apparent
+    /// answer is a padded alert.
     private(set) var isAnswered = false
-    /// The server has answered twice, and the client spoke in between. No cancel goes that way.
+    /// Whether the server has answered twice, and the client sent data in between. That proves a login,
+    /// because it never happens with a cancel request.
     private(set) var isLogin = false
 
     private var client = Records()
     private var server = Records()
     private var plainHandshakeRecords = 0
     private var hasChangedCipher = false
-    /// Set for TLS 1.2 and older.
+    /// The length of the client's Finished record in TLS 1.2 and older; nil in TLS 1.3, or before that
+    /// record.
     private var oldFinishedLength: Int?
-    /// TLS 1.3: the client's encrypted records, and the length of the first.
+    /// The number of encrypted records that the client has sent in TLS 1.3, and the length of the first one.
     private var encryptedRecords = 0
     private var firstLength: Int?
     private var hasFinished = false
-    /// Bytes of the first packet so far. A client may spread it over several records.
+    /// The number of plaintext bytes of the first packet so far. A client may spread the packet over several
+    /// records.
     private var packetLength = 0
     private var hasClientReplied = false
 
@@ -87,7 +101,7 @@ struct TLSOpening {
     }
 
     mutating func takeFromServer(_ bytes: [UInt8]) {
-        // Postgres sends no session tickets, so after the handshake it only speaks to answer a packet.
+        // Postgres sends no session tickets, so any data that it sends after the handshake answers a packet.
         for (type, length) in server.take(bytes) where finding > .handshake {
             guard type == Self.data, length > Self.longestAlert else { continue }
             (isAnswered, isLogin) = (true, hasClientReplied)
@@ -98,7 +112,8 @@ struct TLSOpening {
         switch type {
         case Self.changeCipherSpec: hasChangedCipher = true
         case Self.handshake where !hasChangedCipher: plainHandshakeRecords += 1
-        // In TLS 1.3 a second ClientHello stands here, and only the first one came before.
+        // After ChangeCipherSpec, a handshake record is the Finished message of TLS 1.2, or a second
+        // ClientHello of TLS 1.3. In the latter case only one handshake record came before.
         case Self.handshake: if plainHandshakeRecords > 1 { oldFinishedLength = length }
         case Self.data:
             guard let oldFinishedLength else { return classifyEncrypted(length) }
@@ -110,7 +125,8 @@ struct TLSOpening {
         return .handshake
     }
 
-    /// TLS 1.3 encrypts Certificate, CertificateVerify and Finished like the packets that follow them.
+    /// Classifies an encrypted record of TLS 1.3. The handshake messages Certificate, CertificateVerify and
+    /// Finished have the same record type as application data, so they are recognized by their lengths.
     private mutating func classifyEncrypted(_ length: Int) -> Finding {
         encryptedRecords += 1
         guard let firstLength else {
@@ -124,8 +140,9 @@ struct TLSOpening {
         }
         let (first, padded) = (firstLength - Self.overhead + 1, length - Self.overhead + 1)
         packetLength = (hasFinished ? packetLength : 0) + length - Self.overhead
-        // Padding rounds the content and its type up to a block. Where it spares the handshake, only large
-        // blocks are noticed: psql's login as postgres makes 64 bytes.
+        // Padding rounds the content and its type byte up to a block size. If a client does not pad its
+        // handshake, only blocks of 128 bytes count as padding, because psql's unpadded login as postgres
+        // happens to be 64 bytes long.
         let isPadded =
             padded % 128 == 0
             || !hasFinished && (encryptedRecords > 3 || Self.commonDivisor(first, padded) >= 8)

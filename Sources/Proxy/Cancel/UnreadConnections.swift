@@ -1,9 +1,10 @@
 internal import Synchronization
 
-/// The TLS connections of this proxy that had to wait for a primary, and whose first packet is not dealt with
-/// yet. Each may carry the cancel of a held statement.
+/// Counts this proxy's TLS connections that had to wait for a primary, and whose first packet has not been
+/// handled yet. Each of them may carry a cancel request for a statement that a proxy is holding back during a
+/// switchover.
 final class UnreadConnections: Sendable {
-    /// Counts for as long as it lives.
+    /// Represents one connection. The connection is counted for as long as this object exists.
     final class Entry {
         private let all: UnreadConnections
 
@@ -15,7 +16,8 @@ final class UnreadConnections: Sendable {
         deinit { all.count.subtract(1, ordering: .sequentiallyConsistent) }
     }
 
-    /// No server process has this cancel key. A proxy finds it while it has unread connections.
+    /// A cancel key that no backend can have. A proxy answers a lookup of this key with "found" while it has
+    /// unread connections, which lets other proxies poll for them.
     static let key = [UInt8](repeating: 0, count: 8)
 
     private let count = Atomic<Int>(0)

@@ -1,22 +1,24 @@
 internal import Glibc
 internal import Platform
 
+/// Carries out the commands that arrive on the proxy's control socket.
 protocol ControlSocketDelegate: AnyObject {
-    /// A new directive takes effect.
+    /// Applies a new directive, which says where to route the clients of the write port or the read port.
     func take(_ directive: ProxyDirective, for purpose: ProxyPurpose)
     func take(_ settings: HopSettings?)
-    /// An agent has begun to give orders, or the one that gave them has gone.
+    /// Reports that an agent has taken control of the proxy (true), or that the controlling agent has
+    /// disconnected (false).
     func take(hasAgent: Bool)
     func state(of directive: ProxyDirective) -> ProxyState
     func listClients(_ done: @escaping ([ProxiedClient]) -> Void)
     func take(_ order: SessionOrder, _ done: @escaping (SessionTally) -> Void)
 }
 
-/// The socket on which agents send directives: a unix socket with one line per packet, for our own user and
-/// root.
+/// The Unix socket on which the agent sends *directives*, which tell the proxy where to route clients. Each
+/// packet is one line of text. Only root and the proxy's own user may connect.
 ///
-/// Only the directives of the agent with the newest session count. Any other peer may only ask for the state
-/// and the clients, and give orders for the sessions with the present primary.
+/// Only the most recently started agent may send directives. Any other peer may only ask for the proxy's
+/// state and its list of clients, and send a `SessionOrder` for the sessions with the current primary.
 final class ControlSocket {
     private let listener: Int32
     private let path: String
@@ -25,18 +27,22 @@ final class ControlSocket {
     private var book = DirectiveBook()
     private var hopSettings: HopSettings?
     private var connections: Set<Int32> = []
-    /// The list of clients that each connection is reading.
+    /// For each control connection, the snapshot of the client list that the connection is reading page by
+    /// page.
     private var listings: [Int32: [ProxiedClient]] = [:]
-    /// The number of the order that each connection waits for.
+    /// For each control connection, the number of its latest `SessionOrder`. Only that order is answered.
     private var orders: [Int32: UInt64] = [:]
-    /// The connection whose directives count.
+    /// The connection of the agent that controls the proxy; nil if no agent is connected.
     private var agent: Int32?
     private var questions: [UInt64: (ProxyAnswer?) -> Void] = [:]
-    /// The number starts from the clock, so that an answer to the program before a re-exec is not mistaken
-    /// for one to this program.
+    /// The last ID that was given to a question or an order. It starts from the clock, so that after the
+    /// proxy has re-executed itself, a late answer to the previous program matches no new question.
     private var lastQuestion = UInt64(BootClock.now().nanoseconds)
 
-    /// - Parameter upgradeState: the descriptors and directives of the program before a re-exec.
+    /// Starts to listen on the socket at `path`.
+    ///
+    /// - Parameter upgradeState: the descriptors and directives that were inherited if the proxy has just
+    ///   re-executed itself; otherwise nil.
     init(
         path: String, loop: EventLoop, delegate: any ControlSocketDelegate,
         upgradeState: UpgradeState.Control? = nil
@@ -73,7 +79,8 @@ final class ControlSocket {
         for connection in connections { drop(connection) }
     }
 
-    /// Asks the agent whose directives count; `answered` is called with nil when it does not answer in time.
+    /// Sends a question to the controlling agent. `answered` gets nil if no agent is connected, too many
+    /// questions are pending, or the agent does not answer in time.
     func ask(_ question: ProxyQuestion, _ answered: @escaping (ProxyAnswer?) -> Void) {
         guard let agent, questions.count < Limit.questions else { return answered(nil) }
         lastQuestion += 1
@@ -131,7 +138,8 @@ final class ControlSocket {
 
     private func receive(from fd: Int32) {
         var room = [UInt8](repeating: 0, count: Message.limit + 1)
-        // The packet may have a role's StoredKey.
+        // Wipe the buffer afterwards, because the packet may contain the StoredKey of a role's SCRAM
+        // verifier.
         defer { room.wipe() }
         switch room.withUnsafeMutableBytes({ try? Sockets.read(fd, into: $0) }) {
         case .bytes(let count): take(packet: room[..<count], from: fd)
@@ -180,7 +188,8 @@ final class ControlSocket {
         }
     }
 
-    /// The question for the first page takes the list, from which all pages come.
+    /// Sends one page of the list of clients. The request for the first page takes a snapshot of the list,
+    /// and all later pages come from that snapshot.
     private func sendClients(from start: Int, to fd: Int32) {
         guard start == 0 else {
             return send(.clients(ProxiedClient.page(of: listings[fd] ?? [], from: start)), to: fd)
@@ -243,7 +252,8 @@ final class ControlSocket {
         }
     }
 
-    /// What does not fit is dropped: a peer that does not read does not need it.
+    /// Sends a message without blocking. The message is dropped if the socket's buffer is full, because the
+    /// peer is then not reading.
     private func send(_ message: Message, to fd: Int32) {
         _ = try? Sockets.write(fd, message.text.utf8)
     }

@@ -1,19 +1,22 @@
 internal import Platform
 
-/// What agent and proxy say to each other: one line of text per packet.
+/// A message on the proxy's control socket. Each packet is one line of text, in one of these forms:
 ///
-///     hello <session> <cluster>          agent: from now on my directives count
+///     hello <session> <cluster>          the agent takes control of the proxy
 ///     route epoch= host= port= valid_until= cut_after=
-///     aliased route …                    Postgres must learn the clients' addresses
-///     hold reason=<rest of the line>
+///                                        the agent names the server for clients
+///     aliased route …                    a route on which pg_hba.conf depends on clients' addresses
+///     hold reason=<rest of the line>     the agent has no server, so clients must wait
 ///     hop node= server= entry= keys=     see `HopSettings`
-///     reads route … | reads hold …       the same for sessions that only read
-///     ask <id> <question>                proxy: see `ProxyQuestion`
-///     answer <id> <answer>               agent
-///     state                              anybody: how are you?
-///     list <start>                       anybody; answered `clients <client> …`, at the end without any
-///     sessions step= epoch= timeout=     see `SessionOrder`; answered `tally key=value …`
+///     reads route … | reads hold …       a route or a hold for the read port
+///     ask <id> <question>                the proxy asks the agent; see `ProxyQuestion`
+///     answer <id> <answer>               the agent answers; see `ProxyAnswer`
+///     state                              any peer asks for the `ProxyState`
+///     list <start>                       any peer asks for a page of clients; the proxy answers
+///                                        `clients <client> …`, with no clients after the last page
+///     sessions step= epoch= timeout=     see `SessionOrder`; the proxy answers `tally key=value …`
 ///     welcome | refused <why> | ignored <why> | state key=value …
+///                                        the proxy's other replies
 enum Message: Equatable {
     case hello(session: UInt64, cluster: String)
     case directive(ProxyDirective)
@@ -31,16 +34,17 @@ enum Message: Equatable {
     case ignored(String)
     case state(ProxyState)
 
-    /// The longest packet; a longer one is not understood.
+    /// The maximum length of a packet, in bytes. The proxy rejects longer packets.
     static let limit = 2048
-    /// The longest reason of a hold, in bytes; the rest is cut off.
+    /// The maximum length, in bytes, of the reason why clients must wait. A longer reason is truncated.
     static let reasonLimit = 512
-    /// How many others a route names at most.
+    /// The maximum number of standbys that a route lists in `others`, besides its target.
     static let othersLimit = 24
-    /// The longest list of proxies, hosts or ports in a line, in bytes.
+    /// The maximum length, in bytes, of a list of proxies, hosts or ports in one message.
     static let listLimit = 1500
 
-    /// Reads an answer that ends with a verifier, and makes no copy of that.
+    /// Parses an `admission` answer that ends with a SCRAM verifier. The verifier is never copied into a
+    /// string, which could not be wiped from memory. Returns nil for any other packet.
     init?(admission packet: ArraySlice<UInt8>) {
         guard packet.starts(with: "answer ".utf8), let space = packet.lastIndex(of: UInt8(ascii: " ")),
             case .answer(let id, .admission(let end, nil)) = Message(
@@ -59,7 +63,9 @@ enum Message: Equatable {
         case "route":
             guard let route = ProxyRoute(fields: Fields(rest)) else { return nil }
             self = .directive(.route(route))
-        // This is a verb and no field, so that a proxy of release 0.2 refuses the route and fails closed.
+        // "aliased" is a separate first word, and not a field of the route, so that a proxy of release 0.2
+        // rejects the route. It would ignore an unknown field, and hide the clients' addresses from
+        // pg_hba.conf.
         case "aliased":
             let (second, fields) = Self.split(rest)
             guard second == "route", var route = ProxyRoute(fields: Fields(fields)) else { return nil }
@@ -129,7 +135,7 @@ enum Message: Equatable {
         return (String(parts.first ?? ""), parts.count > 1 ? String(parts[1]) : "")
     }
 
-    /// One line of at most `reasonLimit` bytes, cut between characters.
+    /// Returns `reason` as one line of at most `reasonLimit` bytes. It is never cut inside a character.
     static func shortened(_ reason: String) -> String {
         var short = ""
         var bytes = 0
@@ -143,7 +149,8 @@ enum Message: Equatable {
     }
 }
 
-/// `key=value` pairs; the value of "reason" or "replication_role" is the rest of the line.
+/// The `key=value` pairs of a message, which are separated by spaces. The values of "reason" and
+/// "replication_role" may contain spaces, and extend to the end of the line.
 struct Fields {
     private var values: [String: String] = [:]
     private static let longOnes = ["reason", "replication_role"]
@@ -194,7 +201,9 @@ extension ProxyRoute {
         if let proxy { text += " proxy=\(proxy)" }
         let others = others.prefix(Message.othersLimit).map { "\($0)" }
         if !others.isEmpty { text += " others=\(others.joined(separator: ","))" }
-        // A partial list would leave sessions unprotected. Without any list the proxy takes the careful way.
+        // A list that is too long is left out entirely, because a partial list would leave the sessions of
+        // the missing proxies unprotected from encrypted cancel requests. Without a list, the proxy forwards
+        // such a request only while commits are being replicated.
         if let peers = peerProxies?.map({ "\($0)" }).joined(separator: ","),
             peers.utf8.count <= Message.listLimit
         {
@@ -211,7 +220,10 @@ extension ProxyRoute {
 }
 
 extension Sockets {
-    /// - Returns: what is there, which may be nothing; nil when the connection is closed or broken.
+    /// Reads up to `limit` bytes from a socket without blocking.
+    ///
+    /// - Returns: the bytes, which are empty if none are available; nil if the connection is closed or has
+    ///   failed.
     static func take(from fd: Int32, atMost limit: Int = 512) -> [UInt8]? {
         var bytes = [UInt8](repeating: 0, count: limit)
         switch bytes.withUnsafeMutableBytes({ try? Sockets.read(fd, into: $0) }) {

@@ -1,17 +1,19 @@
 public import Platform
 
-/// One session that a proxy has with the primary.
+/// Describes one session that a proxy relays to the primary. It links the address that Postgres sees to the
+/// client's real address.
 public struct ProxiedClient: Hashable, Sendable {
-    /// The client's end of the connection as Postgres sees it.
+    /// The address and port from which Postgres sees the session coming.
     public let seenAs: SocketAddress
-    /// The client's true address; `.unix` for a client of a proxy's unix socket.
+    /// The client's real address; `.unix` for a client of a proxy's Unix socket.
     public let client: SocketAddress
-    /// The node that the client connected to; nil for this proxy's own.
+    /// The node whose proxy the client connected to; nil if the client connected directly to this proxy.
     public let node: String?
 
     var word: String { "\(seenAs),\(client.word)" + (node.map { ",\($0)" } ?? "") }
 
-    /// The entries from `start` on that fit into one packet.
+    /// Returns as many entries of `all`, from the index `start` on, as fit into one packet of the control
+    /// socket.
     static func page(of all: [ProxiedClient], from start: Int) -> [ProxiedClient] {
         var bytes = 0
         return Array(
@@ -33,7 +35,8 @@ extension ProxiedClient {
 }
 
 extension Session {
-    /// This session's end of its connection to the server.
+    /// The local address of the session's connection to the server, which the server sees as the client's
+    /// address; nil without a connection.
     var seenAs: SocketAddress? {
         if knownSeenAs == nil { knownSeenAs = server.flatMap { Sockets.localAddress($0.fd) } }
         return knownSeenAs
@@ -41,7 +44,8 @@ extension Session {
 }
 
 extension Worker {
-    /// Calls `done` on the worker's thread with the sessions that are connected to the primary itself.
+    /// Calls `done` on the worker's thread with the sessions that are connected directly to the primary, and
+    /// not to a pooler or another proxy.
     func listClients(_ done: @escaping @Sendable ([ProxiedClient]) -> Void) {
         loop.post { [self] in
             guard let primary = primaryRoute?.target.address else { return done([]) }

@@ -1,13 +1,14 @@
 internal import Glibc
 public import Platform
 
-/// Asks the local proxy on a connection of its own, so that no directive waits.
+/// A short-lived connection to the local proxy's control socket, for one request. It is separate from the
+/// agent's main connection, so that a slow request does not delay the agent's routing updates.
 public final class ProxyCall {
     private let loop: EventLoop
     private let fd: Int32
     private let deadline: Deadline
 
-    /// - Returns: nil when no proxy listens.
+    /// Connects to the control socket in `runtimeDirectory`. Returns nil if no proxy is listening.
     public init?(in runtimeDirectory: String, on loop: EventLoop, until deadline: Deadline) {
         let path = ProxyServer.socketPath(runtimeDirectory)
         guard let fd = try? Sockets.connect(to: .unix(path), kind: .packets) else { return nil }
@@ -16,7 +17,10 @@ public final class ProxyCall {
 
     deinit { close(fd) }
 
-    /// - Parameter done: called on the loop; with nil when the proxy gives no whole list by the deadline.
+    /// Fetches the proxy's list of clients, page by page.
+    ///
+    /// - Parameter done: called on the event loop with the list, or with nil if the list is not complete by
+    ///   the deadline.
     public func listClients(after known: [ProxiedClient] = [], _ done: @escaping ([ProxiedClient]?) -> Void) {
         ask(.askClients(from: known.count)) { [self] answer in
             guard case .clients(let page) = answer else { return done(nil) }
@@ -24,7 +28,10 @@ public final class ProxyCall {
         }
     }
 
-    /// - Parameter done: called on the loop; with nil when the proxy does not answer by the deadline.
+    /// Sends the proxy a command for the sessions that it moves to a new primary.
+    ///
+    /// - Parameter done: called on the event loop with the proxy's counts of sessions, or with nil if the
+    ///   proxy does not answer by the deadline.
     public func give(_ order: SessionOrder, _ done: @escaping (SessionTally?) -> Void) {
         ask(.order(order)) { answer in
             if case .tally(let tally) = answer { done(tally) } else { done(nil) }

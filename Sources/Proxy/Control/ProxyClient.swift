@@ -1,25 +1,27 @@
 internal import Glibc
 public import Platform
 
-/// The agent's side of the proxy's control socket. It keeps the proxy informed, whichever of the two is
-/// restarted.
+/// The agent's connection to the proxy's control socket. It sends the proxy *directives*, which say where to
+/// route clients, and it reconnects whenever the connection is lost.
 ///
-/// No method waits. Only the newest directive is kept; it is sent again after every reconnection, since a
-/// restarted proxy knows nothing. All methods MUST be called on the loop's thread.
+/// No method blocks. Only the newest directive for each port is kept. It is sent again after every
+/// reconnection, because a restarted proxy has no directives. All methods must be called on the event loop's
+/// thread.
 public final class ProxyClient {
     private static let reconnectAfter = Duration.milliseconds(200)
-    /// Questions for the state that may wait for their answer.
+    /// The maximum number of requests for the proxy's state that may be unanswered at a time.
     private static let questionLimit = 16
-    /// Answers that may wait for room.
+    /// The maximum number of answers to the proxy that may be queued while the socket's buffer is full.
     private static let answerLimit = 1000
 
-    /// What became of the connection, for events and status.
+    /// A change in the state of the connection, which the agent shows in its events and its status.
     public enum Report: Equatable, Sendable {
         case connected
         case lost(String)
-        /// The proxy does not follow, as when it hears a newer agent.
+        /// The proxy rejected a message, for example because a newer agent controls it.
         case refused(String)
-        /// The proxy has seen a higher epoch.
+        /// The proxy ignored a route, because it already knows of a primary with a higher epoch (election
+        /// term).
         case ignored(String)
     }
 
@@ -32,7 +34,8 @@ public final class ProxyClient {
     private var connections = 0
     private var timer: TimerID?
     private var directives: [ProxyPurpose: ProxyDirective] = [:]
-    /// These go out before each directive, since a proxy that has replaced one of release 0.2 lacks them.
+    /// The settings for forwarding clients between proxies; nil if they are not needed. They are sent before
+    /// each directive, because a proxy that has just been upgraded from release 0.2 does not have them.
     public var hopSettings: HopSettings? {
         didSet {
             guard hopSettings != oldValue else { return }
@@ -40,7 +43,8 @@ public final class ProxyClient {
             flush()
         }
     }
-    /// What is to be sent: the greeting, the settings, the newest directives, then answers, then questions.
+    /// The following properties track what has not been sent yet. The order of sending is: the hello message,
+    /// `hopSettings`, the newest directives, answers, and requests for the proxy's state.
     private var mustGreet = false
     private var mustSendSettings = false
     private var unsentDirectives: Set<ProxyPurpose> = []
@@ -50,13 +54,15 @@ public final class ProxyClient {
     private var lastReport: Report?
     private var isStopped = false
 
+    /// Creates the client and starts to connect.
+    ///
     /// - Parameters:
-    ///   - session: grows with every start of the agent (the boot clock at the start will do); a proxy obeys
-    ///     the highest it has heard.
-    ///   - cluster: whose epochs these are; without spaces.
-    ///   - question: called on the loop with what the proxy wants to know; `answer` may be called later, on
-    ///     the loop, or never.
-    ///   - report: called on the loop when the state of the connection changes.
+    ///   - session: a number that increases with every start of the agent, such as the boot clock at the
+    ///     start. The proxy obeys the agent with the highest number.
+    ///   - cluster: the cluster's name, without spaces. The proxy compares epochs only within one cluster.
+    ///   - question: called on the event loop with each question from the proxy. It may call `answer` later,
+    ///     on the event loop, or never.
+    ///   - report: called on the event loop when the state of the connection changes.
     public init(
         loop: EventLoop, runtimeDirectory: String, session: UInt64, cluster: String,
         question: @escaping (ProxyQuestion, _ answer: @escaping (ProxyAnswer) -> Void) -> Void = { _, _ in },
@@ -70,7 +76,7 @@ public final class ProxyClient {
         connect()
     }
 
-    /// Sends a directive. Routes expire, so the caller sends them again with each heartbeat.
+    /// Sends a directive to the proxy. A route expires, so the caller must send it again with each heartbeat.
     public func send(_ directive: ProxyDirective, for purpose: ProxyPurpose = .writes) {
         directives[purpose] = directive
         unsentDirectives.insert(purpose)
@@ -78,7 +84,8 @@ public final class ProxyClient {
         flush()
     }
 
-    /// Asks how the proxy is; `answer` is called on the loop, with nil when nobody answers.
+    /// Requests the proxy's state. `answer` is called on the event loop, and gets nil if the proxy is not
+    /// connected, the connection is lost, or too many requests are pending.
     public func askState(_ answer: @escaping (ProxyState?) -> Void) {
         guard socket != nil, questions.count < Self.questionLimit else { return answer(nil) }
         questions.append(answer)
@@ -86,13 +93,14 @@ public final class ProxyClient {
         flush()
     }
 
-    /// The proxy's process, as the kernel knows it; nil when there is no connection.
+    /// The process ID of the proxy, from the socket's peer credentials; nil if there is no connection.
     public var proxyProcess: Int32? { socket.flatMap { try? Sockets.peerCredentials($0).pid } }
 
-    /// The proxy has accepted this agent's hello, and follows its directives.
+    /// Whether the proxy has accepted this agent's hello message, and so obeys its directives.
     public private(set) var isConnected = false
 
-    /// Closes the connection. The proxy follows the last directive until its route is too old.
+    /// Closes the connection and stops reconnecting. The proxy keeps using its last route until that route
+    /// expires.
     public func stop() {
         isStopped = true
         if let timer { loop.cancel(timer) }
@@ -139,7 +147,8 @@ public final class ProxyClient {
         for answer in unanswered { answer(nil) }
     }
 
-    /// A repeated report is suppressed. `isConnected` shows the current state.
+    /// Passes a report to the `report` callback, unless it equals the previous report. `isConnected` always
+    /// shows the current state.
     private func tell(_ new: Report) {
         if new == lastReport { return }
         lastReport = new
@@ -168,7 +177,8 @@ public final class ProxyClient {
         case .welcome:
             isConnected = true
             tell(.connected)
-        // After a colon a proxy repeats what it does not understand, and the settings hold keys.
+        // Drop the text from the colon on. There the proxy quotes a message that it did not understand, which
+        // may contain the secret keys of `hopSettings`.
         case .refused(let why): tell(.refused(String(why.prefix { $0 != ":" })))
         case .ignored(let why): tell(.ignored(why))
         case .state(let state):
@@ -176,7 +186,8 @@ public final class ProxyClient {
         case .ask(let id, let question):
             let asked = connections
             self.question(question) { [weak self] answer in
-                // A restarted proxy may ask under the same number, and must not get an old answer.
+                // Drop the answer if the agent has reconnected meanwhile. A restarted proxy may use the same
+                // ID for another question.
                 if self?.connections == asked { self?.answer(id, answer) }
             }
         case .hello, .directive, .readDirective, .hop, .askClients, .clients, .order, .tally, .askState,
@@ -191,7 +202,8 @@ public final class ProxyClient {
         flush()
     }
 
-    /// Sends what there is room for, and waits for room only when some is left.
+    /// Sends queued messages until the socket would block. The event loop watches the socket for writability
+    /// only while messages remain.
     private func flush() {
         while let socket, let next = nextMessage {
             switch try? Sockets.write(socket, next.text.utf8) {

@@ -1,9 +1,9 @@
 public import Platform
 
-/// A server as clients should find it: the primary as one promotion made it (another epoch or another address
-/// is another target), or a standby.
+/// A Postgres server to which the proxy routes clients: the primary or a standby. A primary is identified by
+/// both its address and its epoch, so the same server in another epoch is a different target.
 public struct ProxyTarget: Hashable, Sendable {
-    /// The epoch is 0 for a standby.
+    /// The election term in which the primary was allowed to accept writes; 0 for a standby.
     public let epoch: UInt64
     public let address: SocketAddress
 
@@ -17,36 +17,44 @@ public struct ProxyTarget: Hashable, Sendable {
     var name: String { isStandby ? "standby at \(address)" : "primary at \(address) (term \(epoch))" }
 }
 
-/// Where sessions go, and for how long that may be believed without hearing from the agent again.
+/// Says to which server the proxy sends sessions, and for how long it may do so unless the agent renews the
+/// route.
 public struct ProxyRoute: Hashable, Sendable {
     public let target: ProxyTarget
-    /// Until when new sessions may be opened to the target.
+    /// The time until which the proxy may open new sessions to the target.
     public let validUntil: Deadline
-    /// How long after `validUntil` established sessions are left alone.
+    /// How long after `validUntil` the proxy lets established sessions continue before it terminates them.
     public let cutAfter: Duration
-    /// Epochs are comparable within one cluster only, and another one may have the same name.
+    /// The ID of the cluster; nil if the agent does not send one. Epochs can be compared only within one
+    /// cluster, and the name alone is not enough, because two clusters may have the same name.
     public var clusterID: String?
-    /// Standbys log in as this role, and never through a proxy.
+    /// The name of the role as which standbys log in. The proxy refuses that role, because standbys connect
+    /// directly to Postgres.
     public var replicationRole: String?
-    /// The cluster's access rules decide who else may replicate, such as a standby that is not adopted yet.
+    /// Whether the proxy relays replication connections of other roles, such as from a standby that has not
+    /// been adopted into the cluster yet. The cluster's `pg_hba.conf` rules then decide who may replicate.
     public var relaysReplication = false
-    /// For reads: standbys besides the target, since a cancel may come to another node than its session.
+    /// In a route for reads, the standbys other than the target. They get cancel requests too, because a
+    /// request may arrive at another node than the one through which its session runs.
     public var others: [SocketAddress] = []
-    /// The other members' proxies, which hold back replies while a cancel inside TLS is on its way. Nil when
-    /// this node's agent or the primary's has not shown that it answers the questions for that.
+    /// The addresses of the other members' proxies, which hold back replies while an encrypted cancel request
+    /// is delivered. It is nil if this node's agent or the primary's agent is not known to support that.
     public var peerProxies: [SocketAddress]?
-    /// The access rules depend on addresses, so a session must reach Postgres from its client's alias.
+    /// Whether the `pg_hba.conf` rules depend on the clients' addresses. Each session must then reach
+    /// Postgres from an *alias*, a loopback address that stands for the client's network.
     public var keepsAddresses = false
-    /// The proxy terminates the TLS of all new sessions for which it can.
+    /// Whether the proxy terminates the TLS of every new session for which that is possible.
     public var terminatesTLS = false
-    /// The target takes no new clients because it is about to stop, and its statements are still running.
+    /// Whether the target is about to stop. It gets no new clients, but its running statements may still
+    /// finish.
     public var isDraining = false
-    /// The proxy keeps new sessions, so that they can move to the next primary.
+    /// Whether the proxy tracks the state of new sessions, so that it can move them to the next primary.
     public var keepsSessions = false
     public var rotations = Rotations()
-    /// The member that has the target.
+    /// The name of the cluster member on which the target runs.
     public var member: String?
-    /// That member's proxy; nil when it is this one or is turned off.
+    /// The address of the proxy on the target's machine; nil if that is this proxy, or if that proxy is
+    /// turned off.
     public var proxy: SocketAddress?
 
     public init(target: ProxyTarget, validUntil: Deadline, cutAfter: Duration) {
@@ -55,47 +63,49 @@ public struct ProxyRoute: Hashable, Sendable {
         self.cutAfter = cutAfter
     }
 
-    /// When established sessions are cut unless the route is renewed.
+    /// The time at which the proxy terminates established sessions, unless the agent renews the route.
     public var cutAt: Instant { validUntil + cutAfter }
 }
 
-/// What a port of the proxy is for. Each purpose has a port, workers and directives of its own.
+/// What a port of the proxy is used for. Each purpose has its own port, workers and directives.
 public enum ProxyPurpose: String, Sendable, CaseIterable {
-    /// Sessions are with the primary or with nobody: they end when it is another.
+    /// Sessions go only to the primary. They are disconnected from their server when the primary changes.
     case writes
-    /// Sessions stay with the server that they found, for as long as that serves them.
+    /// Sessions go to a server for read-only queries, and stay with that server even if the route changes.
     case reads
 }
 
-/// What the agent wants done with clients. The newest directive replaces all earlier ones.
+/// The agent's instruction to the proxy: route clients to a server, or make them wait. The newest directive
+/// replaces all earlier ones.
 public enum ProxyDirective: Hashable, Sendable {
     case route(ProxyRoute)
-    /// There is no primary to send anybody to. The reason is shown to clients that are turned away.
+    /// No server is available, so new clients wait. Clients that are finally refused are shown the reason.
     case hold(reason: String)
 
     public var target: ProxyTarget? {
         if case .route(let route) = self { route.target } else { nil }
     }
 
-    /// After about this long without an answer a server's machine counts as gone. It is well after sessions
-    /// are cut anyway, and no less than TCP needs to get over a few lost packets.
+    /// The approximate number of seconds without a TCP response after which a server's machine is considered
+    /// dead. It is normally well beyond `cutAfter`, when sessions are terminated anyway, and long enough for
+    /// TCP to recover from a few lost packets.
     var serverSilenceSeconds: Int32 {
         guard case .route(let route) = self else { return Limit.keepaliveSeconds }
         return 3 * Int32(min(max(route.cutAfter.wholeSeconds, 5), 60))
     }
 
-    /// All servers that the directive names.
+    /// All servers that the directive names: the route's target, followed by the other standbys.
     var targets: [ProxyTarget] {
         guard case .route(let route) = self else { return [] }
         return [route.target] + route.others.map { ProxyTarget(epoch: 0, address: $0) }
     }
 
-    /// Where a session that is opened at `now` goes; nil when it has to wait.
+    /// Returns the server for a session that is opened at `now`; nil if the session has to wait.
     func target(forNewSessionsAt now: Instant) -> ProxyTarget? {
         if case .route(let route) = self, now < route.validUntil { route.target } else { nil }
     }
 
-    /// Why a client is kept waiting at `now`.
+    /// Returns the text that explains to a client why it has no server at the time `now`.
     func holdReason(at now: Instant) -> String {
         switch self {
         case .hold(let reason): reason
@@ -107,11 +117,13 @@ public enum ProxyDirective: Hashable, Sendable {
     }
 }
 
-/// Decides which directives count: those of the newest agent, and never an epoch older than one already seen.
+/// Keeps the current directive, and decides whether to accept a new one. It accepts only the most recently
+/// started agent, and no route with an epoch below the highest seen so far.
 ///
-/// An agent that was paused, or that replays what it knew before a crash, must not bring clients back to a
-/// primary that has been replaced.
+/// This prevents an agent that was paused, or that repeats what it knew before a crash, from sending clients
+/// back to a former primary.
 struct DirectiveBook: Equatable {
+    /// Whether a directive was accepted, or was rejected because its epoch is outdated.
     enum Verdict: Equatable {
         case accepted
         case stale(highestEpoch: UInt64)
@@ -122,14 +134,16 @@ struct DirectiveBook: Equatable {
     private(set) var highestEpoch: UInt64 = 0
     private(set) var session: UInt64 = 0
     private(set) var cluster = ""
-    /// The cluster whose epochs were seen, if the agent has named it.
+    /// The ID of the cluster to which `highestEpoch` belongs; nil if no route has named one.
     private(set) var clusterID: String?
 
-    /// Takes an agent's hello. `session` grows with every start of an agent.
+    /// Handles an agent's hello message. `session` is a number that increases with every start of an agent.
     ///
-    /// Epochs are comparable within one cluster only, so another cluster begins at none.
+    /// If the cluster's name has changed, the highest epoch is reset, because epochs can be compared only
+    /// within one cluster.
     ///
-    /// - Returns: false when a newer agent has spoken before; this one's directives must not be taken.
+    /// - Returns: false if a newer agent has already registered. The caller must then reject this agent's
+    ///   directives.
     mutating func welcome(session: UInt64, cluster: String) -> Bool {
         if session < self.session { return false }
         self.session = session
@@ -141,7 +155,8 @@ struct DirectiveBook: Equatable {
         return true
     }
 
-    /// Records an epoch that was seen before, although the directive that named it is over.
+    /// Records an epoch that the proxy has seen earlier, even though the current directive may no longer name
+    /// that epoch.
     mutating func note(epoch: UInt64, clusterID: String?) {
         highestEpoch = max(highestEpoch, epoch)
         self.clusterID = clusterID
@@ -160,10 +175,11 @@ struct DirectiveBook: Equatable {
     }
 }
 
-/// The reasons of a hold that are words of the control socket's protocol, and so never change.
+/// The reasons in a `hold` directive that change how the proxy treats waiting clients. The proxy recognizes
+/// them by their text, which is part of the control socket's protocol and must never change.
 public enum StandingHold: String {
-    /// The hold outlasts the hold time.
+    /// Clients may wait longer than the usual limit, `--hold-time`, until the upgrade is over.
     case patient = "PostgreSQL is being upgraded"
-    /// Waiting does not end the hold, so clients are refused at once.
+    /// Clients are refused at once, because waiting would not bring them a primary.
     case lasting = "this standby cluster takes no writes until `matriarch cluster promote`"
 }

@@ -1,38 +1,44 @@
-/// What a proxy does at the moment, and has done since it started.
+/// A proxy's current routes and counters, as it reports them on its control socket.
 public struct ProxyState: Hashable, Sendable {
-    /// The target of the newest route; nil while clients are held.
+    /// The epoch (election term), host and port of the primary in the current route. All three are nil while
+    /// the agent names no primary.
     public var epoch: UInt64?
     public var host: String?
     public var port: UInt16?
-    /// Where new sessions for reading go; nil while those are held.
+    /// The host and port to which new sessions on the read port go; nil while that port has no valid route.
     public var readHost: String?
     public var readPort: UInt16?
-    /// How long new sessions may still be opened, in milliseconds; 0 when held or stale.
+    /// How much longer the proxy may open new sessions to the primary, in milliseconds; 0 if there is no
+    /// route or the route has expired.
     public var validForMilliseconds: Int64 = 0
-    /// Client connections that are open now, held ones included.
+    /// The number of open client connections, including those that wait for a server.
     public var sessions = 0
-    /// Clients that wait for a primary now.
+    /// The number of clients that are waiting for a server.
     public var held = 0
-    /// Since the start: connections taken, turned away, and cut because the primary changed.
+    /// The numbers of connections since the proxy started that it has accepted, has refused (by reason), and
+    /// has terminated (`cut`), for example because the primary changed.
     public var accepted: UInt64 = 0
     public var refused: [RefusalKind: UInt64] = [:]
     public var cut: UInt64 = 0
-    /// Sessions that the proxy follows now, and those of them that are between two primaries.
+    /// The number of sessions that the proxy tracks in order to move them to a new primary (`kept`), and the
+    /// number of those that have no server at the moment (`moving`).
     public var kept = 0
     public var moving = 0
-    /// Since the start: sessions that moved, and those that could not.
+    /// The numbers of sessions since the proxy started that it has moved to a new primary (`moved`), and that
+    /// it has terminated because they could not be moved (`ended`, by reason).
     public var moved: UInt64 = 0
     public var ended: [SessionObstacle: UInt64] = [:]
     public var bytesToServer: UInt64 = 0
     public var bytesToClient: UInt64 = 0
-    /// Why clients are held; nil while they are routed.
+    /// The reason why new clients must wait; nil while the route to the primary is valid.
     public var holdReason: String?
 
     public init() {}
 }
 
 extension ProxyState {
-    /// "sessions=… held=…", the reason last.
+    /// The state as `key=value` pairs for the control socket, such as "sessions=3 held=0". The reason comes
+    /// last, because it may contain spaces.
     var text: String {
         var pairs = [
             ("valid_for_ms", "\(validForMilliseconds)"), ("sessions", "\(sessions)"), ("held", "\(held)"),

@@ -1,35 +1,43 @@
 public import Platform
 
-/// What the proxy asks its local agent, which passes the question on to the primary's agent.
+/// A question that the proxy asks its local agent. The agent forwards most questions to the primary's agent.
 ///
-/// The text of questions and answers is part of the line on the control socket, and of what agents say to
-/// each other.
+/// The text form of questions and answers is part of two protocols: that of the proxy's control socket, and
+/// that between agents.
 public struct ProxyQuestion: Hashable, Sendable {
+    /// What a question asks for.
     public enum Subject: Hashable, Sendable {
-        /// Where does the client of this server process come from?
+        /// Asks for the client address and port of the backend with this process ID.
         case client(process: Int32)
-        /// Is a commit done that nobody else has? Then a cancel does no harm.
+        /// Asks whether commits complete without waiting for any standby. A cancel request is then harmless.
         case alone
-        /// This is answered as soon as all that is committed by now is on as many standbys as a commit waits
-        /// for.
+        /// Asks for an answer as soon as all commits up to now are on the required number of synchronous
+        /// standbys.
         case copies
-        /// Does a commit wait for standbys that do not answer?
+        /// Asks whether a commit is waiting for synchronous standbys that do not respond.
         case stalled
-        /// Note the state of all sessions: a cancel inside TLS may follow.
+        /// Asks the agent to take a snapshot of all backends, because an encrypted cancel request may follow.
+        /// The answer has a *mark*, which identifies the snapshot.
         case mark
-        /// The signal is sent. Which sessions may it have touched in a commit that is not replicated?
+        /// Asks, after a possible cancel request was delivered, which sessions may have had an unreplicated
+        /// commit cancelled since the snapshot with this mark.
         case touched(since: UInt64)
-        /// From agent to agent, under any epoch: on which port does your proxy listen?
+        /// Asks another agent on which port its proxy listens. Only agents send this question, and its epoch
+        /// is ignored.
         case port
-        /// For the local agent, under any epoch: write the file of TLS keys again.
+        /// Asks the local agent to rewrite the file of TLS keys. The epoch is ignored.
         case keys
-        /// May a session of this role, in hexadecimal, go on here after the primary of an earlier epoch?
+        /// Asks for the data that decides whether a session from the primary of the epoch `since` may
+        /// continue on the current primary. `role` is the session's role name, in hexadecimal.
         case admission(role: String, since: UInt64)
-        /// This is answered when so many groups of listeners have arrived, or are not waited for any more.
+        /// Asks for an answer once `groups` groups of `LISTEN` sessions (one per proxy worker) are restored
+        /// on the new primary, or the wait has timed out. `arrived` identifies the asking worker's group, if
+        /// it has one.
         case barrier(groups: Int, arrived: UInt64?)
     }
 
-    /// The epoch of the primary that is meant. No other primary may answer.
+    /// The epoch (election term) of the primary that the question is for. A primary of another epoch must not
+    /// answer.
     public let epoch: UInt64
     public let subject: Subject
 
@@ -81,22 +89,27 @@ public struct ProxyQuestion: Hashable, Sendable {
     }
 }
 
+/// An agent's answer to a `ProxyQuestion`.
 public enum ProxyAnswer: Hashable, Sendable {
-    /// The client's end of the connection as the server sees it; nil when there is no such client.
+    /// The backend's client address and port, as Postgres sees them; nil if there is no such client.
     case client(SocketAddress?)
     case alone(Bool)
     case copied
     case stalled(Bool)
-    /// With the hosts that the primary's clients come from; nil for any.
+    /// The ID of the snapshot of all backends, and the hosts from which the primary's clients connect.
+    /// `hosts` is nil if they could be any hosts.
     case marked(UInt64, hosts: [String]?)
-    /// The clients' ports as the server sees them; nil for all.
+    /// The client ports, as Postgres sees them, of the sessions that a cancel request may have affected; nil
+    /// for all sessions.
     case touched(Set<UInt16>?)
     case port(Int)
     /// The file of TLS keys is up to date.
     case written
-    /// Where the history leaves the earlier primary's WAL, and the keys of the role's SCRAM verifier.
+    /// The LSN at which the cluster's history forks from the earlier primary's WAL, and the role's SCRAM
+    /// verifier. Each is nil if the agent can't provide it.
     case admission(historyEnd: UInt64?, verifier: Verifier?)
-    /// The asker's listeners are in time if they arrived before any other session was let in.
+    /// The wait for the `LISTEN` sessions is over. `isInTime` is true if the asking worker's `LISTEN`
+    /// sessions were restored before any other session was let in, so that they missed no notification.
     case passed(isInTime: Bool)
 
     public init?(_ text: String) {
@@ -149,7 +162,8 @@ public enum ProxyAnswer: Hashable, Sendable {
         }
     }
 
-    /// A list that is too long for a line is written as `*`, which stands for all.
+    /// Formats a list for an answer. A list that is nil or too long for one line is written as `*`, which
+    /// means "all".
     private static func text(_ list: [String]?) -> String {
         guard let text = list?.joined(separator: ","), text.utf8.count <= Message.listLimit else {
             return " *"

@@ -1,37 +1,48 @@
-/// What a reply of the server could mean for a commit that is not replicated yet.
+/// Says whether a reply from the server could acknowledge a commit that is not replicated yet. The cases are
+/// ordered by increasing risk.
 enum ReplyRisk: Comparable {
     /// The reply acknowledges no commit.
     case none
-    /// The reply may acknowledge a commit. That is unsafe only if a cancel has reached the session.
+    /// The reply may acknowledge a commit. That is unsafe only if a cancel request has reached the session.
     case acknowledgement
-    /// Postgres has warned that a commit's wait for the standbys was cancelled, and the reply follows that.
+    /// The reply follows Postgres' warning that a commit's wait for synchronous standbys was cancelled.
     case cancelledWait
 }
 
 /// Finds the server's messages that can acknowledge a commit (docs/internals/cancels.md).
 ///
-/// Every doubt counts as an acknowledgement, because a missed one could lose an acknowledged write.
+/// A doubtful message counts as an acknowledgement. If a real one were missed, the client could be told of a
+/// commit that a failover then loses.
 struct CommitWatch: Equatable, Sendable {
-    /// The routine is the last field of a notice, and is not translated.
+    /// The last bytes of the warning that Postgres sends when a wait for synchronous standbys is cancelled.
+    /// They are the name of the reporting routine, which is the last field of a notice and is the same in
+    /// every language.
     private static let cancelledWaitEnding = [UInt8]("\0RSyncRepWaitForLSN\0\0")
-    /// This is more than the longest command tag that begins or ends a transaction block.
+    /// The number of bytes that are kept from the end of a message. It is enough for `cancelledWaitEnding`,
+    /// and for any command tag that begins or ends a transaction block.
     private static let keptBytes = 32
 
-    /// The session is known to be between BEGIN and the end of that block, where no statement commits.
+    /// Whether the session is known to be inside a transaction block, where no statement commits until the
+    /// block ends.
     private var isInBlock = false
-    /// The current batch may have done something that its Sync commits.
+    /// Whether the messages since the last ReadyForQuery may have done work that is committed at the next
+    /// Sync.
     private var hasWork: Bool
-    /// The warning has come, and no message has followed it yet.
+    /// Whether the server's last message was the warning about a cancelled wait for synchronous standbys.
     private(set) var hasCancelledWait = false
-    /// The end of a message that has come in several pieces so far.
+    /// The last bytes received so far of a message that arrives in several pieces.
     private var tail: [UInt8] = []
 
-    /// - Parameter hasWork: true if the watch begins in the middle of a session.
+    /// Creates a watch for one session.
+    ///
+    /// - Parameter hasWork: true if the watch starts in the middle of a session, where uncommitted work may
+    ///   exist.
     init(hasWork: Bool = false) { self.hasWork = hasWork }
 
     mutating func take(_ piece: FrameReader.Piece) -> ReplyRisk {
-        // A backend that is terminated during the wait sends the same warning and closes. Holding only what
-        // follows the warning lets that close through.
+        // The risk applies to the message after the warning, not to the warning itself. A backend that is
+        // terminated during the wait sends the same warning and then closes the connection, and that close
+        // must not be held back.
         let followsWarning = hasCancelledWait
         hasCancelledWait = false
         var isAcknowledgement = false
@@ -56,7 +67,8 @@ struct CommitWatch: Equatable, Sendable {
         return followsWarning ? .cancelledWait : isAcknowledgement ? .acknowledgement : .none
     }
 
-    /// Takes a complete notice or CommandComplete, and returns whether it can acknowledge a commit.
+    /// Handles the end of a NoticeResponse or a CommandComplete, and returns whether the message can
+    /// acknowledge a commit.
     private mutating func finish(_ type: Unicode.Scalar, _ body: Bytes) -> Bool {
         if type == "N" {
             let ending = Self.cancelledWaitEnding
@@ -68,7 +80,8 @@ struct CommitWatch: Equatable, Sendable {
             isInBlock = true
             return false
         }
-        // ROLLBACK TO SAVEPOINT and AND CHAIN stay in a block. The next ReadyForQuery says so.
+        // ROLLBACK TO SAVEPOINT and ROLLBACK AND CHAIN have the same tag, but leave a transaction block open.
+        // The next ReadyForQuery corrects `isInBlock` in those cases.
         if body.isTag("ROLLBACK") {
             (isInBlock, hasWork) = (false, false)
             return false

@@ -2,68 +2,78 @@ internal import Glibc
 internal import Platform
 internal import Synchronization
 
-/// Relays a session whose messages the proxy can read: one without TLS, or one whose TLS the proxy terminates
-/// (docs/internals/proxy.md: Relaying). Its `Session` finds the server and owns the descriptors.
+/// Relays a session whose protocol messages the proxy can read, because the session has no TLS or the proxy
+/// terminates its TLS (docs/internals/proxy.md: Relaying). The associated `Session` finds the server and owns
+/// the sockets.
 ///
-/// Reading the messages lets the proxy hold back only those replies that can acknowledge a commit. The
-/// subclass `KeptSession` also moves the session to the next primary.
+/// After a cancel request, the proxy holds back replies until commits are replicated. Reading the messages
+/// lets it hold back only the replies that can acknowledge a commit. The subclass `KeptSession` can also move
+/// the session to the next primary.
 class FollowedSession {
-    /// Why the work on a session stops. Only `perform` acts on it, so no step finds its session gone.
+    /// The reasons for which a step of the session is aborted. Steps throw these errors, and only `perform`
+    /// acts on them, so that the session is never closed in the middle of a step.
     enum Stop: Error {
         case clientLost
         case serverLost
         case obstacle(SessionObstacle)
-        /// The session ends, and the client is told why.
+        /// The session must end, and the client is sent this error.
         case refused(Refusal)
-        /// The server has closed, and the client has got everything.
+        /// The server has closed the connection, and all its replies have been written to the client.
         case finished
     }
 
-    /// Replies stay in plain text while they wait, so that an error can take their place inside TLS too.
+    /// Replies that are held back from the client. They are stored unencrypted, so that the proxy can drop
+    /// them and send an error instead, even inside TLS.
     struct Withheld {
-        /// The client has no part of a message.
+        /// Whether the held bytes start at a message boundary, so that the client has not received a partial
+        /// message.
         let beginsMessage: Bool
         var bytes: [UInt8] = []
     }
 
-    /// The two refer to each other until `unfollow`, so a step that ends the session can finish.
+    /// The session that owns the sockets. The two objects hold strong references to each other until
+    /// `unfollow`, so a step that ends the session can still run to completion.
     final let session: Session
     var flow = MessageFlow()
-    /// What the client may get only when it is replicated.
+    /// The replies that the client may get only after the commits before them are replicated; nil if no reply
+    /// is held back.
     final var withheld: Withheld?
-    /// This is set during a login for which the client was shown another certificate than the server's.
+    /// Translates the SCRAM login if the client was shown another certificate than the server's; nil
+    /// otherwise, and after the login.
     final var rebinding: ChannelRebinding?
 
     final var worker: Worker { session.worker }
 
     init(_ session: Session) { self.session = session }
 
-    // MARK: What a kept session does differently
+    // MARK: Behaviour that `KeptSession` overrides
 
-    /// Whether the server's messages are for the client, and not answers to the proxy's own.
+    /// Whether the server's messages are for the client, as opposed to replies to the proxy's own queries.
     var isRelaying: Bool { true }
-    /// Whether the server has got all that the client has sent.
+    /// Whether all bytes that the client has sent have been forwarded to the server.
     var hasPassedAll: Bool { true }
     var hasRoomForClient: Bool { true }
-    /// Whether the server is read although the client has not taken the last replies.
+    /// Whether the proxy keeps reading from the server even though the client has not read the previous
+    /// replies.
     var takesUnreadResults: Bool { false }
 
     func advance() throws(Stop) {}
 
-    /// - Returns: whether a server must get a cancel for this session.
+    /// Handles a cancel request for this session, and returns whether the request must be forwarded to the
+    /// server.
     func takeCancel() -> Bool { true }
 
-    /// The server is no longer the primary.
+    /// Terminates the session with an error, because its server is no longer the primary.
     func loseServer() {
         finishMessage()
         cut(with: .cut)
     }
 
-    /// The connection to the server has failed.
+    /// Ends the session, because the connection to the server has failed.
     func serverFailed() { session.end() }
 
-    /// A write to the server has failed. The error with which the server ended the session may still be
-    /// unread.
+    /// Handles a failed write to the server by discarding the client's pending bytes. The session continues
+    /// to read, because the error with which the server ended the session may still be unread.
     func serverStoppedReading() throws(Stop) {
         session.toServer = Pipe()
         session.toServer.isEnding = true
@@ -71,7 +81,7 @@ class FollowedSession {
 
     func giveUp(_ obstacle: SessionObstacle?) { cut(with: obstacle.map(Refusal.cut(by:)) ?? .cut) }
 
-    /// Notes bytes of the client that the server has got already.
+    /// Updates the message counts for bytes from the client that have already been sent to the server.
     func notePassed(_ bytes: Bytes) { flow.takeFromClient(bytes) }
 
     func take(fromClient bytes: Bytes) throws(Stop) {
@@ -82,7 +92,8 @@ class FollowedSession {
     func take(fromServer bytes: Bytes) throws(Stop) {
         let (wasLoggedIn, beginsMessage) = (flow.isLoggedIn, flow.server.isBetweenMessages)
         var risk = read(fromServer: bytes)
-        // A part of the header of the message behind the warning yields no piece for `CommitWatch`.
+        // If only a part of the next message's header has arrived after the warning about a cancelled wait,
+        // `CommitWatch` has not seen that message yet. These bytes must be held back all the same.
         if flow.commits.hasCancelledWait, !flow.server.isBetweenMessages { risk = .cancelledWait }
         if session.login != nil { session.watchLogin(Array(bytes)) }
         if !wasLoggedIn, flow.isLoggedIn { worker.cancelHandler.keys.note(self, as: flow.cancelKey) }
@@ -93,7 +104,8 @@ class FollowedSession {
 
     // MARK: Steps
 
-    /// Runs a step, and then all that follows from it.
+    /// Runs `step`, calls `advance` for any follow-up work, and updates the socket events to wait for. It
+    /// also handles any `Stop` error that is thrown.
     final func perform(_ step: () throws(Stop) -> Void) {
         guard session.followed === self else { return }
         do throws(Stop) {
@@ -113,6 +125,7 @@ class FollowedSession {
         }
     }
 
+    /// Chooses the events for which the event loop watches the client's and the server's socket.
     final func watch() {
         var client = Session.interest(reading: session.toServer, writing: session.toClient)
         if !hasRoomForClient { client.remove(.read) }
@@ -125,7 +138,8 @@ class FollowedSession {
         session.wantServer(server)
     }
 
-    /// Ends the session with an error, as a server that stops does. A withheld reply is dropped.
+    /// Terminates the session with an error message, as Postgres does when it shuts down. A reply that is
+    /// held back is dropped. The error is omitted if the client has received a partial message.
     final func cut(with farewell: Refusal) {
         guard session.followed === self else { return }
         worker.counters.cut.add(1, ordering: .relaxed)
@@ -136,8 +150,9 @@ class FollowedSession {
         session.tell(farewell)
     }
 
-    /// A client that is slow to read has only a part of a message, behind which it could not be told why its
-    /// session ends. The rest waits in the kernel.
+    /// Forwards the rest of the server's current message, as far as it is already in the kernel's socket
+    /// buffer. A slow client may have received only a part of that message, and could then not parse the
+    /// error that says why its session ends.
     final func finishMessage() {
         while !flow.server.isBetweenMessages, !flow.server.isLost, !session.mustHoldReplies, rebinding == nil,
             session.toClient.pending.count < Limit.imageBytes, let server = session.server,
@@ -182,7 +197,8 @@ class FollowedSession {
         }
     }
 
-    /// A login may carry a password, which must not stay in the worker's buffers.
+    /// Handles bytes from the client. During the login it then overwrites them with zeros, so that no
+    /// password stays in the worker's buffers.
     private func takeAndWipe(_ bytes: Bytes) throws(Stop) {
         let isLogin = !flow.isLoggedIn
         defer { if isLogin { bytes.baseAddress.map { explicit_bzero(.init(mutating: $0), bytes.count) } } }
@@ -254,7 +270,7 @@ class FollowedSession {
 
     private func serverEnded() throws(Stop) {
         guard isRelaying else { throw .serverLost }
-        // The close is read again when the client has got all before it.
+        // A reply is still held back. The end of file is read again after that reply has been forwarded.
         guard withheld == nil else { return }
         if let tls = session.clientTLS, session.toClient.write(tls.close(), to: session.client.fd) != .goOn {
             throw .clientLost
@@ -263,7 +279,8 @@ class FollowedSession {
         try flushToClient()
     }
 
-    /// Every reply reaches the client through this function, because a cancel may require holding it back.
+    /// Sends a reply to the client, or holds it back if it may acknowledge a commit that a cancel request has
+    /// affected. Every reply must go through this function, so that none bypasses that check.
     final func send(toClient bytes: Bytes, risk: ReplyRisk = .none, beginsMessage: Bool = true) throws(Stop) {
         if risk == .cancelledWait { session.holdAfterCancelledWait() }
         let mustWait = risk != .none && session.mustHoldReplies
@@ -295,7 +312,8 @@ class FollowedSession {
 }
 
 extension [UInt8] {
-    /// `withUnsafeBytes` for a body that throws a `FollowedSession.Stop`.
+    /// Calls `body` with the array's bytes, like `withUnsafeBytes`, but preserves the typed error
+    /// `FollowedSession.Stop`.
     func lend(_ body: (Bytes) throws(FollowedSession.Stop) -> Void) throws(FollowedSession.Stop) {
         try withUnsafeBytes { bytes in Result { () throws(FollowedSession.Stop) in try body(bytes) } }.get()
     }
@@ -304,7 +322,7 @@ extension [UInt8] {
 extension Session {
     var kept: KeptSession? { followed as? KeptSession }
 
-    /// Begins to follow the session whose first packet is `startup`.
+    /// Starts to parse this session's protocol messages. `startup` is the client's startup packet.
     @discardableResult
     func follow(startup: [UInt8]) -> FollowedSession {
         let new = worker.keeper.keeps(self) ? KeptSession(self, startup: startup) : FollowedSession(self)

@@ -2,9 +2,10 @@ internal import Platform
 
 typealias Bytes = UnsafeRawBufferPointer
 
-/// Follows the boundaries of the messages in one direction of a session, and keeps none of their bytes.
+/// Tracks the boundaries of the PostgreSQL protocol messages in one direction of a session, without buffering
+/// their bodies.
 struct FrameReader: Equatable, Sendable {
-    /// The part of a message's body that came with one read.
+    /// The part of one message's body that arrived in a single read.
     struct Piece {
         let type: Unicode.Scalar
         let body: Bytes
@@ -14,21 +15,23 @@ struct FrameReader: Equatable, Sendable {
 
     private static let headerLength = 5
 
-    /// The type and the length, as far as they have come.
+    /// The bytes of the current message's header (its type and length) that have arrived so far, packed into
+    /// an integer.
     private var header: UInt64 = 0
     private var headerBytes = 0
     private var left = 0
-    /// A length was impossible, so no boundary is known any more.
+    /// Whether a message had an invalid length, so that the boundaries of all later messages are unknown.
     private(set) var isLost = false
 
     init() {}
 
     var isBetweenMessages: Bool { headerBytes == 0 && !isLost }
-    /// The type of the message whose body is not complete.
+    /// The type of the current message, if its header is complete but its body is not; otherwise nil.
     var unfinished: Unicode.Scalar? { headerBytes == Self.headerLength ? type : nil }
     private var type: Unicode.Scalar { Unicode.Scalar(UInt8(truncatingIfNeeded: header >> 32)) }
 
-    /// - Returns: nil when all bytes are used.
+    /// Returns the next piece of a message in `bytes`, starting at `offset`, and advances `offset` past that
+    /// piece. Returns nil when all bytes have been consumed.
     mutating func next(in bytes: Bytes, at offset: inout Int) -> Piece? {
         if isLost { offset = bytes.count }
         if offset == bytes.count { return nil }
@@ -64,7 +67,7 @@ struct FrameReader: Equatable, Sendable {
     }
 }
 
-/// A whole message of the protocol.
+/// A complete message of the PostgreSQL protocol: its type byte and its body.
 struct Frame: Equatable {
     let type: Unicode.Scalar
     var body: [UInt8]
@@ -73,14 +76,15 @@ struct Frame: Equatable {
 
     var bytes: [UInt8] { [UInt8(type.value)] + UInt32(body.count + 4).bigEndianBytes + body }
 
-    /// The texts at the start of the body, each ended by a zero byte.
+    /// Returns up to `count` zero-terminated strings from the start of the body.
     func texts(_ count: Int) -> [[UInt8]] {
         body.split(separator: 0, maxSplits: count, omittingEmptySubsequences: false).dropLast().map(
             Array.init)
     }
 
-    /// The values of a DataRow, or the parameters of a Bind, from their count on. Those that the body has
-    /// only in part are left out.
+    /// Returns the column values of a DataRow, or the parameter values of a Bind. `start` is the offset in
+    /// the body of the field that counts the values. NULL is returned as nil, and values that are cut off are
+    /// left out.
     func values(from start: Int = 0) -> [[UInt8]?] {
         var (values, rest): ([[UInt8]?], ArraySlice<UInt8>) = ([], body.dropFirst(start + 2))
         let count = Int(bigEndianBytes: body.dropFirst(start).prefix(2))
@@ -93,7 +97,7 @@ struct Frame: Equatable {
         return values
     }
 
-    /// A field of an ErrorResponse.
+    /// Returns the field with this code from an ErrorResponse, or an empty string if the field is missing.
     func field(_ code: Unicode.Scalar) -> String {
         let field = body.split(separator: 0).first { $0.first == UInt8(code.value) } ?? []
         return String(decoding: field.dropFirst(), as: UTF8.self)
@@ -102,13 +106,14 @@ struct Frame: Equatable {
     var isFatal: Bool { type == "E" && field("V") != "ERROR" }
 }
 
-/// Puts pieces together.
+/// Assembles the pieces that a `FrameReader` returns into complete messages.
 struct FrameCollector {
     private var frame = Frame("\0")
-    /// The last message had more than its limit, and was cut off there.
+    /// Whether the latest message was longer than the limit, and so was truncated.
     private(set) var isCut = false
 
-    /// - Returns: the message, with its last piece.
+    /// Adds a piece to the current message, keeping at most `limit` bytes of its body. Returns the message if
+    /// this was its last piece, and nil otherwise.
     mutating func take(_ piece: FrameReader.Piece, limit: Int) -> Frame? {
         if piece.isFirst { (frame, isCut) = (Frame(piece.type), false) }
         let room = max(0, limit - frame.body.count)
@@ -119,6 +124,7 @@ struct FrameCollector {
 }
 
 extension [UInt8] {
-    /// Text of the protocol stays in bytes, since it has the client's encoding.
+    /// Creates the UTF-8 bytes of a string. The proxy compares the protocol's text as bytes, because that
+    /// text is in the client's encoding and may not be valid UTF-8.
     init(_ text: String) { self.init(text.utf8) }
 }

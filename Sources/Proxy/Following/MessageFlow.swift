@@ -1,22 +1,26 @@
-/// Follows the messages of a session by their types and lengths, and counts what the server has yet to
-/// answer. It reads no SQL.
+/// Tracks the protocol messages of a session by their types and lengths, and counts the requests that the
+/// server has not answered yet. It does not parse SQL.
 ///
-/// A *batch* is what one ReadyForQuery answers: a Query, a FunctionCall, or the messages up to a Sync.
+/// A *batch* is a group of client messages that one ReadyForQuery answers: a Query, a FunctionCall, or the
+/// extended-protocol messages up to a Sync.
 struct MessageFlow: Equatable, Sendable {
     var client = FrameReader()
     var server = FrameReader()
-    /// Batches that ReadyForQuery has not answered. The login is the first. A Sync alone is no batch, since
-    /// Postgres ignores it during COPY. An odd sequence of the client's can only make this number too high.
+    /// The number of batches that ReadyForQuery has not answered yet. The login counts as the first batch. A
+    /// Sync alone is not a batch, because Postgres ignores it during COPY. An unusual sequence of client
+    /// messages can only make this number too high.
     var unanswered = 1
-    /// The client has sent messages that only a Sync completes.
+    /// Whether the client has sent extended-protocol messages, and not yet the Sync that completes them.
     var isBatchOpen = false
-    /// The server has answered something since its last ReadyForQuery.
+    /// Whether the server has sent a part of an answer since its last ReadyForQuery.
     var hasAnswerBegun = false
-    /// The server has once answered more batches than the client sent, so `unanswered` may be too low.
+    /// Whether the server has at some point answered more batches than were counted, so that `unanswered` may
+    /// be too low.
     var isMiscounted = false
-    /// The transaction status of the last ReadyForQuery; 0 during the login.
+    /// The transaction status byte of the last ReadyForQuery; 0 during the login.
     var status: UInt8 = 0
-    /// The body of BackendKeyData.
+    /// The session's cancel key, which is the body of the server's BackendKeyData message; empty until that
+    /// message arrives.
     var cancelKey: [UInt8] = []
     var commits = CommitWatch()
     /// The number of batches that the server has answered so far.
@@ -25,14 +29,15 @@ struct MessageFlow: Equatable, Sendable {
     var isLoggedIn: Bool { status != 0 }
     var isConfused: Bool { client.isLost || server.isLost || isMiscounted }
 
-    /// No transaction is open, and neither side owes anything.
+    /// Whether the session is idle: no transaction is open, every batch is answered, and neither side is in
+    /// the middle of a message.
     var isIdle: Bool {
         unanswered == 0 && status == UInt8(ascii: "I") && !isBatchOpen && !hasAnswerBegun
             && client.isBetweenMessages && server.isBetweenMessages
     }
 
-    /// The value that `answered` will have when the server has answered all that the client has begun to
-    /// send.
+    /// The value that `answered` will have once the server has answered every batch that the client has begun
+    /// to send.
     var begun: Int { answered + unanswered + (isBatchOpen ? 1 : 0) }
 
     // MARK: The client
@@ -44,7 +49,7 @@ struct MessageFlow: Equatable, Sendable {
         }
     }
 
-    /// Counts a message of the client.
+    /// Updates the counts for a client message of the given type.
     ///
     /// - Returns: whether the message ends a batch.
     @discardableResult
@@ -62,7 +67,8 @@ struct MessageFlow: Equatable, Sendable {
 
     // MARK: The server
 
-    /// - Returns: the highest risk among these messages.
+    /// Updates the counts for bytes from the server, and returns the highest risk that one of their messages
+    /// acknowledges an unreplicated commit.
     mutating func takeFromServer(_ bytes: Bytes) -> ReplyRisk {
         var (offset, risk) = (0, ReplyRisk.none)
         while let piece = server.next(in: bytes, at: &offset) { risk = max(risk, take(server: piece)) }

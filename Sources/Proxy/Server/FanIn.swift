@@ -1,13 +1,17 @@
 internal import Platform
 internal import Synchronization
 
-/// Asks several workers, each on its own thread, and brings the answers back to the loop.
+/// Collects one answer from each of several worker threads, and delivers all answers together on an event
+/// loop.
 final class FanIn<Answer: Sendable>: Sendable {
     private let answers: Mutex<[(Int, Answer)]> = Mutex([])
 
+    /// Asks `count` workers, and calls `done` when all of them have answered.
+    ///
     /// - Parameters:
-    ///   - ask: called with the number of each worker, and what to call with its answer, on any thread.
-    ///   - done: called on the loop with all answers, in the order of the workers.
+    ///   - ask: called once for each worker, with the worker's index and a callback for its answer. Any
+    ///     thread may call that callback.
+    ///   - done: called on `loop` with all answers, ordered by the workers' indexes.
     static func run(
         _ count: Int, on loop: EventLoop, _ ask: (Int, @escaping @Sendable (Answer) -> Void) -> Void,
         _ done: @escaping ([Answer]) -> Void
@@ -25,7 +29,8 @@ final class FanIn<Answer: Sendable>: Sendable {
         }
     }
 
-    /// `@unchecked Sendable`: made on the loop, called on the loop.
+    /// Carries the `done` closure through the worker threads. `@unchecked Sendable` is safe because the
+    /// closure is created and called only on the event loop's thread.
     private struct Confined: @unchecked Sendable {
         let done: ([Answer]) -> Void
     }

@@ -1,20 +1,23 @@
-/// How `matriarch-proxy` was asked to run.
+/// The command-line options of `matriarch-proxy`.
 public struct ProxyOptions: Equatable, Sendable {
-    /// Where the control socket is: `proxy.sock`.
+    /// The directory that contains the control socket, `proxy.sock`.
     public var runtimeDirectory: String
-    /// `*` for all of IPv4 and IPv6, or one numeric address.
+    /// The address to listen on: one numeric IP address, or `*` for all IPv4 and IPv6 addresses.
     public var listenAddress = "*"
-    /// A purpose without a port is not served here. Port 0 means any free port.
+    /// The TCP port for each purpose (writes or reads). The proxy does not listen for a purpose that has no
+    /// entry. Port 0 means any free port.
     public var ports: [ProxyPurpose: UInt16] = [.writes: 5432]
-    /// Where a unix socket for the primary is made beside its port, as libpq looks for it.
+    /// The directory in which the proxy creates a Unix socket that routes to the primary, under the name that
+    /// libpq expects; nil for no socket.
     public var socketDirectory: String?
-    /// On the primary's machine a pooler listens on this port, and gets the clients.
+    /// The port of a connection pooler on the primary's machine. If it is set, clients of the write port are
+    /// routed to the pooler instead of Postgres.
     public var poolerPort: UInt16?
-    /// The pooler is told where each client comes from, by the PROXY protocol.
+    /// Whether the proxy sends each client's address to the pooler, using the PROXY protocol.
     public var introducesClients = false
-    /// How long a client waits for a primary before it is turned away.
+    /// How long a client may wait for a server before the proxy refuses it.
     public var holdTime = Duration.seconds(20)
-    /// How many clients may wait at a time.
+    /// The maximum number of clients that may wait for a server at a time.
     public var holdLimit = 1000
     /// The number of worker threads for the write port.
     public var threads = 2
@@ -46,9 +49,9 @@ public struct ProxyOptions: Equatable, Sendable {
         public let description: String
     }
 
-    /// Reads the arguments that follow the program's name.
+    /// Parses the command-line arguments that follow the program's name.
     ///
-    /// - Returns: nil when help is asked for.
+    /// - Returns: nil if the arguments include `--help`.
     public static func parse(_ arguments: [String]) throws(UsageError) -> ProxyOptions? {
         var options = ProxyOptions(runtimeDirectory: "")
         var rest = arguments[...]

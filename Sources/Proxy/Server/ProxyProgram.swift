@@ -1,17 +1,19 @@
 internal import Glibc
 internal import Platform
 
-/// The whole of `matriarch-proxy`.
+/// The entry point of the program `matriarch-proxy`.
 public enum ProxyProgram {
     private static let usage: Int32 = 64
     private static let configuration: Int32 = 78
 
-    /// Relays until SIGTERM or SIGINT.
+    /// Runs the proxy until it gets SIGTERM or SIGINT.
     ///
-    /// At SIGUSR2 it becomes the program that is on the disk by then, with all its sessions. HUP and USR1 are
-    /// ignored: `systemctl kill` may send to all processes of a unit what is meant for the agent.
-    /// - Returns: 0 after a signal, 64 for wrong arguments, 78 for what freeing a port or a chown repairs,
-    ///   else 1.
+    /// On SIGUSR2 the proxy re-executes the binary on disk, and keeps all its sessions. It ignores SIGHUP and
+    /// SIGUSR1, because `systemctl kill` may send a signal that is meant for the agent to all processes of a
+    /// unit.
+    ///
+    /// - Returns: the exit status. It is 0 after a signal, 64 for wrong arguments, 78 for a port, address or
+    ///   directory that the proxy can't use, and 1 for any other error.
     public static func run(arguments: [String]) -> Int32 {
         for number in [SIGHUP, SIGUSR1] { signal(number, SIG_IGN) }
         SignalWatch.block([SIGTERM, SIGINT, SIGUSR2])

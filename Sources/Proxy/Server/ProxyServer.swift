@@ -2,9 +2,11 @@ internal import Glibc
 public import Platform
 internal import Synchronization
 
-/// The proxy of one node: listeners for each purpose and the control socket, together on a loop.
+/// The proxy of one node. It runs the listening sockets and the control socket on one event loop, and hands
+/// each accepted client to a worker thread.
 ///
-/// It knows nothing of the cluster but the newest directives. Without one, clients wait.
+/// The proxy knows nothing about the cluster except the agent's newest *directives*, which say where to route
+/// clients. Until the first directive arrives, clients wait.
 public final class ProxyServer {
 
     private let options: ProxyOptions
@@ -21,7 +23,8 @@ public final class ProxyServer {
     private var pauseWarning = ThrottledWarning()
     private var socketWarning = ThrottledWarning()
 
-    /// The listeners of one entrance and the workers that serve them.
+    /// The listening sockets of one client port, or of the Unix socket, and the workers that serve their
+    /// clients.
     private struct ListenerGroup {
         var listeners: [Int32] = []
         var workers: [(worker: Worker, thread: Thread)] = []
@@ -29,14 +32,15 @@ public final class ProxyServer {
         var directive = DirectiveBook().directive
     }
 
-    /// The control socket in a runtime directory.
+    /// Returns the path of the control socket in the given runtime directory.
     public static func socketPath(_ runtimeDirectory: String) -> String { runtimeDirectory + "/proxy.sock" }
 
-    /// Starts to listen; clients wait until the loop runs and a directive has come. After a re-exec the
-    /// server resumes from the `UpgradeState`.
+    /// Starts to listen. Clients wait until the event loop runs and the agent has sent a directive. If the
+    /// proxy has just re-executed itself, it takes over the sockets and sessions in the inherited
+    /// `UpgradeState`.
     ///
-    /// - Throws: `Failure`, or `SystemError`: EADDRINUSE and the like for a port, ENOENT or EACCES for
-    ///   the runtime directory.
+    /// - Throws: `Failure`, or a `SystemError` such as EADDRINUSE for a port, or ENOENT or EACCES for the
+    ///   runtime directory.
     public init(options: ProxyOptions, loop: EventLoop) throws {
         self.options = options
         self.loop = loop
@@ -55,7 +59,8 @@ public final class ProxyServer {
                 listenerGroups[.port(purpose)] = ListenerGroup(
                     listeners: try inherited ?? Self.listen(options.listenAddress, port))
             }
-            // Other proxies may bring clients of a port that is turned off here.
+            // A port that is turned off still gets a worker, because other proxies may forward the clients of
+            // their own port to this proxy.
             for purpose in ProxyPurpose.allCases where options.ports[purpose] == nil {
                 listenerGroups[.port(purpose)] = ListenerGroup()
             }
@@ -79,7 +84,8 @@ public final class ProxyServer {
         }
     }
 
-    /// Tries again while the socket can't be made: the ports don't depend on it.
+    /// Opens the Unix socket for clients, if one is configured. A failure is logged and retried later,
+    /// because the TCP ports work without that socket.
     private func openSocket(_ inherited: Int32? = nil) {
         guard let directory = options.socketDirectory, let port = port(for: .writes),
             listenerGroups[.socket] != nil
@@ -98,7 +104,7 @@ public final class ProxyServer {
     }
 
     private func startWorkers(for entrance: Entrance) throws {
-        // Workers need the real port to reach the other proxies, which all listen on the same one.
+        // Workers need the actual port number to reach the other proxies, which all listen on the same port.
         var options = options
         options.ports[.writes] = port(for: .writes)
         if entrance == .socket { options.poolerPort = nil }
@@ -117,12 +123,14 @@ public final class ProxyServer {
     private var workers: [Worker] { listenerGroups.values.flatMap(\.workers).map(\.worker) }
     private var listeners: [Int32] { listenerGroups.values.flatMap(\.listeners) }
 
-    /// The port that is really listened on; differs from the options' when those say 0.
+    /// Returns the port on which the proxy actually listens for `purpose`, or nil if there is none. It
+    /// differs from the configured port if that is 0.
     public func port(for purpose: ProxyPurpose) -> UInt16? {
         listenerGroups[.port(purpose)]?.listeners.first.flatMap { Sockets.localAddress($0)?.port }
     }
 
-    /// Closes the listeners, the control socket and all sessions. Returns when that is done.
+    /// Closes the listening sockets, the control socket and all sessions. Returns after the worker threads
+    /// have exited.
     public func stop() {
         for listener in listeners {
             loop.unwatch(listener)
@@ -155,9 +163,9 @@ public final class ProxyServer {
         return listeners
     }
 
-    /// Raises the descriptor limit as far as allowed. A session takes two descriptors.
+    /// Raises the process's limit on file descriptors as far as allowed.
     ///
-    /// - Returns: how many sessions the limit allows.
+    /// - Returns: the number of sessions that the new limit allows, at two descriptors per session.
     private static func raiseDescriptorLimit() -> Int {
         let descriptors = min(ProcessUsage.raiseDescriptorLimit() ?? 1024, 1 << 20)
         return max(1, (descriptors - Limit.spareDescriptors) / 2)
@@ -166,13 +174,15 @@ public final class ProxyServer {
     // MARK: Accepting
 
     private func watch(_ listener: Int32, _ entrance: Entrance) throws(SystemError) {
-        // Accepted sockets inherit this, which saves four system calls for each.
+        // Accepted sockets inherit the keepalive settings of the listener, which saves four system calls per
+        // connection.
         if entrance != .socket { try Sockets.setKeepalive(listener, seconds: Limit.keepaliveSeconds) }
         try loop.watch(listener, .read) { [unowned self] _ in accept(listener, entrance) }
     }
 
     private func accept(_ listener: Int32, _ entrance: Entrance) {
-        // A connection that became ready in the same turn as the request to pack waits too.
+        // Accept nothing while a re-exec is being prepared. The listener may have become ready in the same
+        // turn of the event loop in which the preparation began.
         for _ in 0..<(isPacking ? 0 : Limit.acceptBatch) {
             if counters.sessions.load(ordering: .relaxed) >= sessionLimit {
                 return pause(
@@ -196,8 +206,8 @@ public final class ProxyServer {
         listenerGroups[entrance] = group
     }
 
-    /// Leaves new clients in the kernel's queue for a moment, instead of spinning on an accept that cannot
-    /// succeed.
+    /// Stops accepting for a short time, instead of spinning on an `accept` that cannot succeed. New clients
+    /// wait in the kernel's listen queue.
     private func pause(_ why: String) {
         pauseWarning.log(
             "the proxy can't accept connections at the moment, so new clients have to wait", [("reason", why)]
@@ -223,9 +233,11 @@ extension ProxyServer {
         listenerGroups.flatMap { entrance, group in group.workers.map { (entrance, $0.worker) } }
     }
 
-    /// Lets go of everything without closing it. Meanwhile new clients wait in the kernel's queue.
+    /// Prepares a re-exec: takes all sessions from the workers without closing them, and records them with
+    /// the sockets in an `UpgradeState`. Meanwhile new clients wait in the kernel's listen queue.
     ///
-    /// - Parameter done: called on the loop, with nil when a session can't be packed now; then all go on.
+    /// - Parameter done: called on the event loop with the state. It gets nil if some session can't be
+    ///   recorded at the moment, and all sessions then continue as before.
     func pack(_ done: @escaping (UpgradeState?) -> Void) {
         let served = served
         isPacking = true
@@ -262,7 +274,8 @@ extension ProxyServer {
         }
     }
 
-    /// Resumes sessions that are counted already. Held sessions keep their order.
+    /// Hands the recorded sessions to the workers, and resumes accepting. `counters.sessions` must include
+    /// these sessions already. Clients that were waiting for a server keep their order.
     func unpack(_ upgradeState: UpgradeState) {
         let sessions = upgradeState.sessions.sorted {
             ($0.record.holdUntil ?? .zero) < ($1.record.holdUntil ?? .zero)
@@ -278,8 +291,8 @@ extension ProxyServer {
         watchListeners()
     }
 
-    /// Resumes after a re-exec. The directives come first, since sessions are cut when none leads to their
-    /// server.
+    /// Restores the proxy's state after a re-exec. The directives are applied before the sessions are
+    /// restored, because a worker terminates any session whose server is not the target of the current route.
     private func goOn(_ upgradeState: UpgradeState) {
         take(upgradeState.control.hopSettings)
         take(upgradeState.control.book.directive, for: .writes)
@@ -330,7 +343,7 @@ extension ProxyServer: ControlSocketDelegate {
             state.epoch = route.target.epoch
             state.host = route.target.address.host
             state.port = route.target.address.port
-            // Rounded up: 0 only when no new session goes there any more.
+            // The value is rounded up, so that it is 0 only when the route has really expired.
             state.validForMilliseconds = max(0, (route.validUntil - now + .nanoseconds(999_999)).milliseconds)
         }
         if directive.target(forNewSessionsAt: now) == nil { state.holdReason = directive.holdReason(at: now) }

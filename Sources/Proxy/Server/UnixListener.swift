@@ -1,15 +1,17 @@
 internal import Glibc
 internal import Platform
 
-/// A unix socket where libpq looks for a server, for the clients of this machine.
+/// The Unix socket on which the proxy accepts local clients. It has the name that libpq expects for a
+/// server's socket, `.s.PGSQL.<port>`.
 struct UnixListener {
     let listener: Int32
     private let path: String
 
-    /// Replaces a socket that nobody listens on any more.
+    /// Creates the socket in `directory`. A leftover socket file on which no process listens is replaced.
     ///
-    /// - Parameter inherited: the listener that this process has had there from before.
-    /// - Throws: EADDRINUSE when somebody does: another server has that port.
+    /// - Parameter inherited: the descriptor of the socket, if the proxy already listened on it before it
+    ///   re-executed itself.
+    /// - Throws: EADDRINUSE if another server is listening on the socket.
     init(in directory: String, port: UInt16, inherited: Int32? = nil) throws(SystemError) {
         path = "\(directory)/.s.PGSQL.\(port)"
         if let inherited {

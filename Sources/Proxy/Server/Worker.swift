@@ -1,13 +1,14 @@
 internal import Platform
 internal import Synchronization
 
-/// One thread that relays the bytes of its sessions, and knows the newest directive.
+/// One thread of the proxy, which relays the bytes of the sessions assigned to it. It keeps the agent's
+/// newest *directive*: either a route to a server, with an expiry, or an order to make clients wait.
 ///
-/// It holds and cuts sessions by its own clock: even when the agent and the rest of this process fall silent,
-/// sessions end when the route is too old.
+/// The worker enforces the expiry with its own timers. So sessions with an outdated primary are terminated
+/// even if the agent and the proxy's other threads hang.
 ///
-/// `@unchecked Sendable`: all state is touched on the loop's thread only; others use `adopt`, `take` and
-/// `stop`, which post to it.
+/// `@unchecked Sendable`: only the worker's thread accesses its state. Other threads call methods such as
+/// `adopt`, `take` and `stop`, which post their work to the worker's event loop.
 final class Worker: @unchecked Sendable {
     let loop: EventLoop
     let counters: Counters
@@ -16,40 +17,43 @@ final class Worker: @unchecked Sendable {
     let cancelHandler: CancelHandler
     let entrance: Entrance
     let purpose: ProxyPurpose
-    /// All sessions share this buffer. A session writes or keeps what one read brought before the next read.
+    /// The read buffer that all sessions of this worker share. A session must forward or copy the bytes of
+    /// one read before the next read.
     let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: Limit.chunkBytes, alignment: 4096)
 
     private(set) var directive = DirectiveBook().directive
-    /// A worker for `reads` keeps the directive for writes here.
+    /// The directive for the write port, which names the primary. Only a worker of the read port uses it.
     private var primary = DirectiveBook().directive
     private(set) var hopSettings: HopSettings?
     var classes: ClientClassFile
-    /// The newest route of this worker's purpose. It stays while there is no server.
+    /// The last route that this worker received. It is kept even when a later directive names no server.
     private(set) var newestRoute: ProxyRoute?
     private(set) lazy var tls = TLSTermination(worker: self)
     private(set) lazy var keeper = SessionKeeper(worker: self)
-    /// Why the last attempt to connect failed.
+    /// The error of the last failed attempt to connect to the server; empty if there was none.
     private var obstacle = ""
-    /// The primary is named but refuses or does not answer: one session at a time tries, the rest wait.
+    /// Whether the server of the route refuses connections or does not answer. While this is true, only one
+    /// session at a time tries to connect, and the others wait.
     private(set) var isFailing = false
     private var failingSince = Instant.zero
     private(set) var sessions: [UInt64: Session] = [:]
     private var nextID: UInt64 = 0
-    /// Held sessions in the order of their coming; some may have ended since.
+    /// The IDs of the sessions that wait for a server, oldest first. Some may have ended already.
     private var queue: [UInt64] = []
-    /// Sessions that have sent a part of a packet, in that order; some may have sent the rest since.
+    /// The IDs of the sessions that have sent an incomplete packet, oldest first. Some may have completed
+    /// their packet since.
     private var unfinished: [UInt64] = []
     private var cutTimer: TimerID?
     private var retryTimer: TimerID?
     private var sweepTimer: TimerID?
-    /// The session that tries to connect while `isFailing` is set.
+    /// The ID of the session that tries to connect for all waiting sessions while `isFailing` is true.
     private var prober: UInt64?
     private var connectWarning = ThrottledWarning()
     private var refusalWarning = ThrottledWarning()
     private var headerWarning = ThrottledWarning()
     private var failedLogins = FailedLogins()
-    /// The sessions whose held reply waits for replication: those that the pending question covers, and those
-    /// that came later.
+    /// The replies that are held back until earlier commits are replicated, with their sessions. The pending
+    /// question to the agent covers those in `asked`. Those in `next` need a further question.
     private var unreplicated: (asked: [Unreplicated], next: [Unreplicated]) = ([], [])
     private typealias Unreplicated = (session: UInt64, reply: HeldReply)
     private var replicationWarning = ThrottledWarning()
@@ -69,7 +73,7 @@ final class Worker: @unchecked Sendable {
 
     // MARK: From other threads
 
-    /// Takes over an accepted client; `counters.sessions` has been raised for it.
+    /// Creates a session for an accepted client. The caller has already incremented `counters.sessions`.
     func adopt(_ client: Int32, from peer: SocketAddress?) {
         loop.post { [self] in
             nextID += 1
@@ -96,14 +100,15 @@ final class Worker: @unchecked Sendable {
         keeper.isAtRest && tls.handshakes.isIdle && sessions.values.allSatisfy(\.canBePacked)
     }
 
-    /// Calls `done` on the worker's thread with whether all sessions can be packed now.
+    /// Calls `done` on the worker's thread with whether all sessions can be recorded for a re-exec now.
     func askWhetherPackable(_ done: @escaping @Sendable (Bool) -> Void) {
         loop.post { [self] in done(isPackable) }
     }
 
-    /// Lets go of all sessions without ending them.
+    /// Turns all sessions into records for a re-exec, and removes them from the worker without closing them.
     ///
-    /// - Parameter done: called on our thread, with nil when one can't be packed now; then all go on.
+    /// - Parameter done: called on the worker's thread with the records. It gets nil if some session can't be
+    ///   recorded at the moment, and all sessions then continue as before.
     func pack(_ done: @escaping @Sendable ([SessionRecord]?) -> Void) {
         loop.post { [self] in
             guard isPackable else { return done(nil) }
@@ -113,7 +118,7 @@ final class Worker: @unchecked Sendable {
         }
     }
 
-    /// Goes on with sessions that were packed; `counters.sessions` counts them already.
+    /// Resumes sessions from their records. `counters.sessions` already includes these sessions.
     func adopt(_ records: [SessionRecord]) {
         loop.post { [self] in
             for record in records {
@@ -123,7 +128,7 @@ final class Worker: @unchecked Sendable {
                 sessions[nextID] = session
                 armSweep()
                 session.goOn(record)
-                // A directive may have come meanwhile.
+                // The primary may have changed while the session belonged to no worker.
                 if purpose == .writes, let target = session.target, target != directive.target {
                     _ = session.leaveTarget()
                 }
@@ -131,7 +136,7 @@ final class Worker: @unchecked Sendable {
         }
     }
 
-    /// Closes all sessions and ends `loop.run`.
+    /// Closes all sessions and stops the worker's event loop.
     func stop() {
         loop.post { [self] in
             for session in Array(sessions.values) { session.end() }
@@ -158,13 +163,14 @@ final class Worker: @unchecked Sendable {
         if purpose == .writes { armCut() }
         keeper.follow(new)
         guard !queue.isEmpty else { return }
-        // Clients that wait when the site stops taking writes are refused, so that they try the other site.
+        // If this cluster has become a standby cluster, wake the waiting clients too. They are then refused,
+        // and can try the other site.
         let isRefusing = holdReason == StandingHold.lasting.rawValue
         if isRefusing || !isFailing && new.target(forNewSessionsAt: BootClock.now()) != nil { wakeAll() }
     }
 
-    /// Ends the sessions with any other target than the directive's. Read sessions stay once their server has
-    /// answered.
+    /// Disconnects the sessions whose server is not the target of the current directive. A session on the
+    /// read port is left alone once its server has replied.
     private func leaveOtherTargets() {
         var count = 0
         for session in Array(sessions.values)
@@ -178,7 +184,8 @@ final class Worker: @unchecked Sendable {
         }
     }
 
-    /// Keeps one timer for the moment at which the newest route is too old even for established sessions.
+    /// Starts the timer, unless it is running, for the time at which the route is so old that even
+    /// established sessions must be terminated.
     private func armCut() {
         guard cutTimer == nil, case .route(let route) = directive else { return }
         cutTimer = loop.at(route.cutAt) { [unowned self] in
@@ -196,7 +203,8 @@ final class Worker: @unchecked Sendable {
         apply(.hold(reason: why))
     }
 
-    /// Ends the sessions one of whose machines is gone, while there are sessions.
+    /// Schedules the periodic check that ends sessions whose client or server machine no longer responds. The
+    /// check runs only while the worker has sessions.
     private func armSweep() {
         guard sweepTimer == nil, !sessions.isEmpty else { return }
         sweepTimer = loop.after(Limit.sweep) { [unowned self] in
@@ -211,7 +219,8 @@ final class Worker: @unchecked Sendable {
 
     // MARK: Waiting sessions
 
-    /// Each unfinished session keeps its bytes in memory, so the oldest is ended when there are too many.
+    /// Records that a session has sent an incomplete packet. Each such session uses memory for its bytes, so
+    /// the oldest one is ended when there are too many.
     func noteUnfinished(_ session: Session) {
         if !session.isUnfinished || unfinished.contains(session.id) { return }
         unfinished.append(session.id)
@@ -224,7 +233,8 @@ final class Worker: @unchecked Sendable {
 
     func enqueue(_ session: Session) { queue.append(session.id) }
 
-    /// The keeper bars no session any more.
+    /// Lets all waiting sessions try to connect at once, even if the last attempt failed. It is called, for
+    /// example, when `keeper` stops blocking new sessions.
     func admitWaiting() {
         isFailing = false
         wakeAll()
@@ -236,7 +246,7 @@ final class Worker: @unchecked Sendable {
         for id in ids { sessions[id]?.tryConnect() }
     }
 
-    /// What a client is told when it has waited in vain.
+    /// The reason that a client is given when it is refused after waiting for a server.
     var holdReason: String {
         let now = BootClock.now()
         guard case .route(let route) = directive, route.keepsAddresses, now < route.validUntil,
@@ -246,7 +256,8 @@ final class Worker: @unchecked Sendable {
     }
 
     func connectFailed(_ error: String) {
-        // In a switchover the proxies learn of the new primary a moment apart.
+        // Warn only if the failures last. In a switchover they are normal for a moment, because the proxies
+        // learn of the new primary at slightly different times.
         let now = BootClock.now()
         if !isFailing { failingSince = now }
         if now - failingSince >= .milliseconds(500) {
@@ -277,36 +288,39 @@ final class Worker: @unchecked Sendable {
     private func probe() {
         guard isFailing else { return }
         prober = nil
-        // Without a valid route nobody can try; the next one wakes all.
+        // No session can try without a valid route. The next valid route wakes all waiting sessions.
         while directive.target(forNewSessionsAt: BootClock.now()) != nil, !queue.isEmpty {
             guard let session = sessions[queue.removeFirst()], session.isWaiting else { continue }
             prober = session.id
             return session.tryConnect(asProbe: true)
         }
-        // Nobody waits any more: the next one that comes tries at once.
+        // No session is trying, so the next client may connect at once.
         isFailing = false
     }
 
     // MARK: Cancels
 
-    /// Records where write sessions go, because a standby that was read from may have become the primary.
+    /// Gives a worker of the read port the directive for the write port. The worker needs it for cancel
+    /// requests, because a standby that serves its sessions may have become the primary.
     func notePrimary(_ directive: ProxyDirective) {
         loop.post { [self] in primary = directive }
     }
 
-    /// The newest route to the primary, even if it takes no new sessions.
+    /// The current route to the primary, even if it has expired for new sessions; nil if the directive names
+    /// no primary.
     var primaryRoute: ProxyRoute? {
         if case .route(let route) = purpose == .writes ? directive : primary { route } else { nil }
     }
 
-    /// The primary, while it takes new sessions.
+    /// The primary, or nil if the proxy may not open new sessions to a primary at the moment.
     var openPrimary: ProxyTarget? {
         (purpose == .writes ? directive : primary).target(forNewSessionsAt: BootClock.now())
     }
 
     var peerProxies: [SocketAddress]? { primaryRoute?.peerProxies }
 
-    /// The servers that a cancel could be for: first those that sessions here are with, the primary last.
+    /// The servers that a cancel request may be for. On the write port that is the primary. On the read port
+    /// the servers of this worker's sessions come first, then other standbys, and the primary last.
     var cancellable: [ProxyTarget] {
         switch purpose {
         case .writes: return primaryRoute.map { [$0.target] } ?? []
@@ -317,18 +331,20 @@ final class Worker: @unchecked Sendable {
         }
     }
 
-    /// What a server is by now: a standby that was read from may have become the primary.
+    /// Returns `target` with its current role, because a standby may have become the primary since it was
+    /// chosen.
     ///
-    /// - Returns: nil while nobody is known to be the primary, for then any of them may be about to.
+    /// - Returns: nil while no primary is known, because any standby may then be about to be promoted.
     func current(_ target: ProxyTarget) -> ProxyTarget? {
         guard let primary = openPrimary else { return nil }
         return target.address == primary.address ? primary : target
     }
 
-    /// From now on the session that has this connection holds back what its server says.
+    /// Makes the session that has this server connection hold back the server's replies, before a cancel
+    /// request is sent for that session.
     ///
-    /// - Parameter done: called on this worker's thread with where the cancel goes; nil if the worker has no
-    ///   such session.
+    /// - Parameter done: called on this worker's thread with the destination of the cancel request, or with
+    ///   nil if this worker has no such session.
     func beginCancelHold(
         _ connection: ServerConnection, for cancel: CancelHandler.Cancel,
         then done: @escaping @Sendable (CancelHandler.Verdict?) -> Void
@@ -337,7 +353,8 @@ final class Worker: @unchecked Sendable {
             guard let session = sessions.values.first(where: { $0.connection == connection }) else {
                 return done(nil)
             }
-            // Postgres would ignore a wrong key, so somebody who guesses process IDs delays no reply.
+            // Drop a request with a wrong key, which Postgres would ignore too. Otherwise anybody who guesses
+            // process IDs could delay the replies of other sessions.
             if let given = session.followed?.flow.cancelKey, let key = cancelHandler.keys.current(given),
                 key != cancel.key
             {
@@ -351,8 +368,8 @@ final class Worker: @unchecked Sendable {
     func decide(_ session: UInt64, _ verdict: CancelHandler.Verdict) {
         loop.post { [self] in
             if let asking = sessions[session], asking.stage == .cancelling { return asking.decide(verdict) }
-            // The client that sent the cancel is gone, and the session that it meant is still holding back
-            // replies.
+            // The client that sent the cancel request is gone, so the request will not be delivered. Release
+            // the session that is holding back its replies for that request.
             if case .server(let connection) = verdict { cancelHandler.withdrawn(from: connection) }
         }
     }
@@ -377,10 +394,12 @@ final class Worker: @unchecked Sendable {
         loop.post { [self] in sessions.values.first { $0.connection == connection }?.cancelWithdrawn() }
     }
 
-    /// `session` holds back what it read until all that is committed now is replicated.
+    /// Queues the reply that `session` is holding back. The reply is released when the agent confirms that
+    /// all commits up to now are replicated.
     func awaitReplication(_ session: Session) {
         guard let reply = session.heldReply else { return }
-        // The end of a hold releases replies too; their entries must not pile up while a question waits.
+        // A reply can also be released without the agent's answer, which leaves a stale entry. Remove stale
+        // entries, so that the list does not grow while a question is pending.
         if unreplicated.next.count > 2 * sessions.count { unreplicated.next.removeAll { !isHeld($0) } }
         unreplicated.next.append((session.id, reply))
         askWhetherReplicated()
@@ -419,9 +438,10 @@ final class Worker: @unchecked Sendable {
 
     // MARK: For sessions
 
-    /// Waits for `interest` on a session's descriptor, and for nothing at all when that is empty.
+    /// Makes the event loop watch a session's socket for the events in `interest`. If `interest` is empty,
+    /// the socket is removed from the loop.
     ///
-    /// - Returns: false when the kernel has no room to watch it.
+    /// - Returns: false if the socket could not be added to the loop, as when the kernel lacks resources.
     func watch(
         _ endpoint: inout Endpoint, _ interest: Interest, _ handler: @escaping (Readiness) -> Void
     ) -> Bool {
@@ -471,7 +491,8 @@ final class Worker: @unchecked Sendable {
         sessions[session.id] = nil
         counters.sessions.subtract(1, ordering: .relaxed)
         if session.id == prober { armRetry() }
-        // An ended session leaves its number in the queue; it must not grow by clients that come and go.
+        // An ended session leaves its ID in the queue. Remove such IDs occasionally, so that short-lived
+        // clients can't make the queue grow without limit.
         if queue.count > 2 * sessions.count + 64 { queue.removeAll { sessions[$0] == nil } }
     }
 }

@@ -1,22 +1,27 @@
 internal import Platform
 
-/// The first bytes that a pooler gets, so that it knows the client's address: PROXY protocol, version 2.
+/// Builds the header of the PROXY protocol, version 2. The proxy sends this header first on a connection to a
+/// pooler, so that the pooler knows the client's address.
 ///
-/// Postgres itself does not understand them. Source: "The PROXY protocol", section 2.2 (haproxy.org).
+/// Postgres itself does not understand the header. Source: "The PROXY protocol", section 2.2 (haproxy.org).
 enum ProxyProtocolHeader {
     private static let signature: [UInt8] = [
         0x0D, 0x0A, 0x0D, 0x0A, 0x00, 0x0D, 0x0A, 0x51, 0x55, 0x49, 0x54, 0x0A,
     ]
-    /// Version 2 in the upper half; the lower says who speaks: the proxy for itself, or for a client.
+    /// The values of the header's command byte. The upper four bits are the version, 2. The lower four bits
+    /// say whether the connection is the proxy's own (`local`) or is made for a client (`proxied`).
     private static let local: UInt8 = 0x20
     private static let proxied: UInt8 = 0x21
-    /// Stream sockets of one address family.
+    /// The values of the header's family byte, for TCP over IPv4 and for TCP over IPv6.
     private static let overIPv4: UInt8 = 0x11
     private static let overIPv6: UInt8 = 0x21
 
+    /// Returns the header for one client. The header has no addresses unless both addresses are IPv4 or both
+    /// are IPv6.
+    ///
     /// - Parameters:
-    ///   - client: where it comes from; nil when it has gone already.
-    ///   - listener: the address that it connected to.
+    ///   - client: the client's address; nil if the client has disconnected already.
+    ///   - listener: the proxy's address to which the client connected.
     static func bytes(client: SocketAddress?, listener: SocketAddress?) -> [UInt8] {
         switch (client, listener) {
         case (.ipv4(let client, let from), .ipv4(let listener, let to)):
@@ -35,7 +40,8 @@ enum ProxyProtocolHeader {
 extension Session {
     /// Whether the session goes through a pooler on the primary's machine.
     var isPooled: Bool {
-        // A cancel that another proxy passed on is for the session of a pooler, or of a client beside it.
+        // A cancel request that another proxy forwarded is for a session that this proxy has with Postgres
+        // itself: the pooler's, or that of another local client. So the request bypasses the pooler.
         if case .cancel(let request) = packet, request.isPassedOn { return false }
         return worker.purpose == .writes && worker.options.poolerPort != nil && arrival == nil
     }
@@ -49,8 +55,8 @@ extension Session {
         guard isPooled, worker.options.introducesClients, let server else { return }
         let header = ProxyProtocolHeader.bytes(
             client: Sockets.peerAddress(client.fd), listener: Sockets.localAddress(client.fd))
-        // A socket that has carried nothing yet has room for it; one that has failed is noticed at the next
-        // write.
+        // The result is ignored. The send buffer of a new socket has room for the header, and a failed
+        // connection is noticed at the next write.
         _ = try? Sockets.write(server.fd, header)
     }
 }

@@ -1,14 +1,14 @@
-/// Why clients are turned away, for counts.
+/// The reasons for which the proxy refuses a client. The proxy counts its refusals by reason.
 public enum RefusalKind: String, CaseIterable, Sendable {
-    /// There was no server for as long as a client is held.
+    /// No server was available, and the client could not wait any longer.
     case noServer = "no_server"
-    /// The limit of held clients was reached.
+    /// The limit on the number of clients that wait for a server (`--hold-limit`) was reached.
     case crowded
-    /// The client asked for `replication`, or logged in as the replication role.
+    /// The client asked for a replication connection, or logged in as the replication role.
     case replication
-    /// The client sent something that is no Postgres packet.
+    /// The client sent data that is not a valid packet of the PostgreSQL protocol.
     case malformed
-    /// The client sent no whole packet in time, or while too many others had not either, and was told
-    /// nothing.
+    /// The client did not complete its first packet in time, or too many clients had incomplete packets at
+    /// once. The proxy closed the connection without an error message.
     case silent
 }

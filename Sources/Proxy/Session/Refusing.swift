@@ -1,7 +1,8 @@
 internal import Glibc
 internal import Platform
 
-/// How a session refuses its client.
+/// The steps by which a session refuses its client: it sends an error message, and closes the connection once
+/// the client has had time to read the message.
 extension Session {
     func refuse(_ refusal: Refusal) {
         if let kept { return kept.giveUp(.loginRefused) }
@@ -14,9 +15,10 @@ extension Session {
         if clientTLS == nil { answer(refusal) } else { tell(refusal) }
     }
 
-    /// Answers a request for encryption first, and then says why the client is refused.
+    /// Sends the client the error for `refusal`. If the client has requested encryption, that request is
+    /// answered first, because libpq does not show an error that comes in reply to the request.
     func answer(_ refusal: Refusal) {
-        // A client that began with TLS has no other way to hear the reason.
+        // A client that started with a TLS handshake can read the error only inside TLS.
         if isDirectTLS, let certificate = worker.tls.certificateForRefusal {
             return greet(showing: certificate, toRefuse: refusal)
         }
@@ -39,7 +41,8 @@ extension Session {
         }
     }
 
-    /// Sends the error behind what the client has yet to get, and closes.
+    /// Sends the error message after any bytes that are still queued for the client, and then begins to close
+    /// the connection.
     func tell(_ refusal: Refusal) {
         let tls = clientTLS.take()
         var outcome = refusal.bytes.withUnsafeBytes { toClient.write($0, to: client.fd, through: tls) }
@@ -50,7 +53,8 @@ extension Session {
         leave()
     }
 
-    /// The client is being told the end, and has a moment to close once it has got all.
+    /// Closes the connection to the server, and keeps the client's connection open for a short time, so that
+    /// the client can read its last bytes and disconnect.
     func leave() {
         closeServer()
         (received, stage, slot) = ([], .leaving, nil)
@@ -58,7 +62,9 @@ extension Session {
         wantClient(toClient.isBlocked ? [.read, .write] : .read)
     }
 
-    /// The next statement of a client would make a closed socket drop what it has yet to send.
+    /// Ends the session once all queued bytes have reached the client, or at the deadline `end`. The socket
+    /// is not closed earlier, because more input from the client would then make the kernel reset the
+    /// connection and discard the unsent bytes.
     private func awaitClose(until end: Deadline) {
         setTimer(.after(Limit.leaving)) { session in
             var queued: Int32 = 0
@@ -68,6 +74,8 @@ extension Session {
         }
     }
 
+    /// Handles the client's socket while the session is closing: writes the queued bytes, discards the
+    /// client's input, and ends the session when the client disconnects.
     func linger(_ ready: Readiness) {
         if ready.contains(.write), toClient.isBlocked {
             guard toClient.flush(to: client.fd) == .goOn else { return end() }

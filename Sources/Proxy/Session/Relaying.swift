@@ -2,39 +2,42 @@ internal import Glibc
 internal import Platform
 internal import Synchronization
 
-/// One direction of a session.
+/// The buffer and state for one direction of a session: client to server, or server to client. Bytes are read
+/// from a *source* socket and written to a *sink* socket.
 struct Pipe: Equatable, Sendable {
-    /// What was read and could not be written yet; while there is any, no more is read. At most
-    /// `Limit.chunkBytes`.
+    /// The bytes that were read from the source but could not be written to the sink yet. The source is
+    /// normally not read while any bytes are pending, which limits them to about `Limit.chunkBytes`.
     var pending: [UInt8] = []
-    /// How much of `pending` is written.
+    /// The number of bytes at the start of `pending` that have been written already.
     var written = 0
-    /// The source has said all; the sink is told so once `pending` is written.
+    /// Whether the source has reached end of file. The sink is shut down for writing once `pending` is
+    /// written.
     var isEnding = false
-    /// The sink has been told.
+    /// Whether the sink has been shut down for writing.
     var hasEnded = false
-    /// The last read ended with the server's ReadyForQuery.
+    /// Whether the last read ended with the server's ReadyForQuery message.
     private(set) var isBetweenCommands: Bool
-    /// What is read is kept in `pending` until this is false again.
+    /// Whether forwarding is suspended. While this is true, all bytes that are read stay in `pending`.
     var isHeld = false
-    /// Bytes read since the other side last spoke.
+    /// The number of bytes read in this direction since the last read in the opposite direction.
     var streak = 0
-    /// A bulk stream is not read for a moment. Passed on piece by piece as it comes, it costs two wake-ups
-    /// for each 8 kB.
+    /// Whether reading is paused briefly, so that the data of a bulk transfer accumulates in the kernel.
+    /// Forwarding each piece as it arrives would cost two wake-ups for every 8 kB.
     var isResting = false
 
     init(isBetweenCommands: Bool = false) { self.isBetweenCommands = isBetweenCommands }
 
     var isBlocked: Bool { !pending.isEmpty }
 
+    /// The result of an attempt to forward bytes.
     enum Outcome {
         case goOn
-        /// Nobody takes the bytes any more, or the connection failed.
+        /// The sink no longer accepts bytes, or one of the two connections has failed.
         case broken
     }
 
-    /// Reads once from `source` and writes once to `sink`: what is read together is small or soon comes
-    /// again.
+    /// Reads once from `source` and writes those bytes to `sink`. There is no loop: if more data is waiting,
+    /// the event loop reports the socket again.
     mutating func move(
         from source: Int32, to sink: Int32, through buffer: UnsafeMutableRawBufferPointer,
         count: borrowing Atomic<UInt64>
@@ -59,10 +62,10 @@ struct Pipe: Equatable, Sendable {
         isResting = streak > Limit.bulkBytes && (Limit.bulkPieceBytes..<Limit.chunkBytes).contains(length)
     }
 
-    /// The other side has spoken, so this direction is no bulk stream any more.
+    /// Resets the detection of bulk transfers. It is called when data arrives in the opposite direction.
     mutating func endStreak() { (streak, isResting) = (0, false) }
 
-    /// Writes what the sink takes now, and keeps the rest.
+    /// Writes as many of the bytes as the sink accepts without blocking, and keeps the rest in `pending`.
     mutating func write(_ bytes: UnsafeRawBufferPointer, to sink: Int32) -> Outcome {
         if isHeld || isBlocked {
             pending += bytes
@@ -77,7 +80,8 @@ struct Pipe: Equatable, Sendable {
         return .goOn
     }
 
-    /// 'Z', the length 5, and one byte for the state of the transaction. Inside TLS it never looks like that.
+    /// Returns whether the bytes end with a ReadyForQuery message: the type 'Z', the length 5, and one byte
+    /// of transaction status. Data that is encrypted with TLS does not match this pattern.
     private static func endsWithReadyForQuery(_ bytes: UnsafeRawBufferPointer) -> Bool {
         guard bytes.count >= 6 else { return false }
         let end = bytes.count - 6
@@ -85,7 +89,8 @@ struct Pipe: Equatable, Sendable {
             && bytes[end + 1] | bytes[end + 2] | bytes[end + 3] == 0
     }
 
-    /// Writes the pending bytes.
+    /// Writes as much of `pending` as the sink accepts. If the source has ended and nothing is left, it shuts
+    /// the sink down for writing.
     mutating func flush(to sink: Int32) -> Outcome {
         while isBlocked, !isHeld {
             let outcome = pending.withUnsafeBytes { bytes in
@@ -116,15 +121,19 @@ struct Pipe: Equatable, Sendable {
 extension Session {
     // MARK: The first reply
 
-    /// Whether another server may still get what the client said, should this one be lost.
+    /// Whether the proxy may resend the client's bytes to another server if the current server is lost.
     ///
-    /// Only a plain client's one packet: what follows it may have been acted on, and a server that closes at
-    /// a greeting in TLS may just not know that.
+    /// That is allowed only while the client has sent one unencrypted startup packet and nothing more. The
+    /// server may have acted on any later bytes. And a server that closes the connection after a direct TLS
+    /// handshake may simply not support direct TLS.
     var isGreeting: Bool { packet == .session && received.count == packetLength }
 
-    /// From now on nothing is said again to another server.
+    /// Starts to relay in both directions. The saved bytes of the client are discarded, so the session can no
+    /// longer be retried on another server.
     func startTalking() {
-        // The proxy beside the server follows the sessions that come to it from a pooler or another proxy.
+        // Follow the session, that is, parse its messages. If the session goes to a pooler or to another
+        // proxy, the proxy on the server's machine does that instead, unless this proxy must keep the session
+        // across a switchover.
         if packet == .session, !isPooled, leg != .hop || worker.keeper.keeps(self) {
             let followed = follow(startup: Array(received[..<packetLength]))
             received[packetLength...].withUnsafeBytes(followed.notePassed)
@@ -133,7 +142,8 @@ extension Session {
         stage = .relaying
     }
 
-    /// Looks whether the server speaks or has gone, before anything is taken from it.
+    /// Checks, without consuming any bytes, whether the server has replied to the startup packet or has
+    /// closed the connection.
     func peekFirstReply() {
         guard let server else { return }
         var byte: UInt8 = 0
@@ -146,8 +156,9 @@ extension Session {
         }
     }
 
-    /// The first silent close may mean that the server died. A second one is its answer, and more attempts
-    /// would never end.
+    /// Handles a server that closed the connection without any reply. The first time, the server may have
+    /// crashed, so the session tries again. If the same server does so twice, the session ends, because it
+    /// would otherwise retry forever.
     private func closedWithoutReply() {
         if target == silentTarget { return end() }
         silentTarget = target
@@ -196,8 +207,9 @@ extension Session {
         settle(outcome)
     }
 
-    /// Waits for what can be done next: a side is read only while all that came from it is passed on, so
-    /// that a slow reader slows its writer and not this process.
+    /// Ends the session if one side is gone, and otherwise chooses the socket events to wait for. A side is
+    /// read only when all its earlier bytes have been forwarded, so a slow reader slows down its sender
+    /// instead of filling the proxy's memory.
     private func settle(_ outcome: Pipe.Outcome) {
         if outcome == .broken || toClient.hasEnded { return conclude(outcome) }
         wantClient(Self.interest(reading: toServer, writing: toClient))
@@ -205,6 +217,7 @@ extension Session {
         if toServer.isResting || toClient.isResting { endRestSoon() }
     }
 
+    /// Starts the timer that resumes reading after a bulk transfer was paused (see `Pipe.isResting`).
     func endRestSoon() {
         guard restTimer == nil else { return }
         restTimer = worker.loop.after(Limit.rest) { [weak self] in
@@ -215,7 +228,8 @@ extension Session {
         }
     }
 
-    /// One side is gone. A server that has ended hears nothing more; its client may not notice for hours.
+    /// Ends the session after a connection has failed or the server has closed. The proxy does not wait
+    /// indefinitely for the client to close too, because an idle client may not notice for hours.
     private func conclude(_ outcome: Pipe.Outcome) {
         if stage == .greeting { return closedWithoutReply() }
         if outcome == .broken || toServer.hasEnded { return end() }

@@ -2,56 +2,68 @@ internal import Glibc
 internal import Platform
 internal import Synchronization
 
-/// A descriptor and what the loop waits for on it.
+/// One socket of a session, and the events for which the event loop watches that socket.
 struct Endpoint {
     let fd: Int32
-    /// Nothing waited for means not watched at all: a closed peer would otherwise be reported without end.
+    /// The events to wait for. If the set is empty, the socket is removed from the event loop altogether,
+    /// because epoll would otherwise keep reporting a closed peer.
     var interest: Interest = []
 }
 
-/// One client's connection, from accept to close: startup, waiting for a primary, then relaying.
+/// One client's connection to the proxy, from accept to close. The session reads the startup packet, waits
+/// for a server if necessary, and then relays bytes between the client and the server.
 ///
-/// Until the server has answered anything, the client's bytes stay in `received`, so that a lost server or a
-/// new primary only means to begin again with another server; the client does not notice. A client that
-/// begins with TLS directly is the exception.
+/// Until the server's first reply, the client's bytes stay in `received`. If the server is lost or the
+/// primary changes during that time, the session resends the bytes to another server, and the client does not
+/// notice. This does not apply to a client that starts directly with a TLS handshake.
 final class Session {
+    /// The stages that a session passes through between accept and close.
     enum Stage: Equatable {
-        /// The client's next packet is not complete. After a refused encryption a server may be connected
-        /// already.
+        /// The proxy is waiting for the client's next packet to be complete. A server may be connected
+        /// already, if that server has declined the client's request for encryption.
         case startup
-        /// The client brought a cancel, and the proxy is finding out which session it means.
+        /// The client sent a cancel request, and the proxy is looking for the session that is to be
+        /// cancelled.
         case cancelling
-        /// The server has the cancel; it closes when it has sent the signal.
+        /// The cancel request has been sent to the server. The server closes the connection once it has
+        /// signalled the backend.
         case signalling
-        /// There is a packet to send and no server to send it to.
+        /// The client's first packet is complete, but no server is available to receive it.
         case waiting
         case connecting
-        /// The proxy beside the server is being told who the client is.
+        /// This proxy is sending the client's address to the proxy on the server's machine.
         case introducing
-        /// The client is another proxy, whose header is awaited.
+        /// The client is another proxy. This proxy has sent it a nonce, and is waiting for its signed
+        /// `HopHeader`.
         case challenged(nonce: [UInt8])
-        /// The server has a request for encryption, its one byte of answer is awaited.
+        /// The proxy has sent an SSLRequest to the server, and is waiting for the one-byte answer.
         case negotiating
-        /// The proxy shakes hands with the server, to learn its certificates.
+        /// The proxy is performing its own TLS handshake with the server, from which it learns the server's
+        /// certificates.
         case handshaking
-        /// The proxy shakes hands with the client, and reads the first packet inside TLS. A server may be
-        /// connected already.
+        /// The proxy is performing the TLS handshake with the client, or is reading the first packet inside
+        /// TLS. A server may be connected already.
         case decrypting
-        /// The server has a plain client's first packet, and neither of the two has said more.
+        /// The server has been sent the client's unencrypted startup packet, and neither side has sent
+        /// anything since.
         case greeting
         case relaying
-        /// A kept session is between two primaries, and does not look for a server yet.
+        /// The session is being moved to the next primary (see `KeptSession`). It has no server, and is not
+        /// trying to connect yet.
         case detached
-        /// The client will be turned away once it asks without encryption, so that it understands the answer.
+        /// The client will be refused. The proxy first completes the negotiation of encryption, so that the
+        /// client can read the error message.
         case refusing(Refusal)
-        /// The client has been told; what it still sends is thrown away until it closes.
+        /// The session is closing. The proxy sends the client its last bytes, and discards its input until it
+        /// disconnects.
         case leaving
     }
 
     let id: UInt64
     unowned let worker: Worker
     var client: Endpoint
-    /// Where the client truly comes from; nil when it was gone before that could be read.
+    /// The client's real address, even if another proxy forwarded the client. It is nil if the client
+    /// disconnected before the address could be read.
     var peer: SocketAddress?
     var arrival: Arrival?
     var server: Endpoint?
@@ -59,60 +71,74 @@ final class Session {
     var introduction: Introduction?
     var login: LoginWatch?
     var stage = Stage.startup
-    /// The member that `server` stands for, and the address that is really connected, which may be a
-    /// pooler's or another proxy's.
+    /// `target` is the Postgres server to which the session is routed. `serverAddress` is the address of the
+    /// actual connection, which may be that of a pooler or of another proxy.
     var target: ProxyTarget?
     var serverAddress: SocketAddress?
-    /// Bytes of the client that no server has answered.
+    /// The bytes from the client that no server has replied to yet.
     var received: [UInt8] = []
     var packet = StartupPacket.Kind.session
-    /// The length of the first packet in bytes. `received` may hold more.
+    /// The length of the client's first packet, in bytes. `received` may contain further bytes after that
+    /// packet.
     var packetLength = 0
-    /// The target that closed without a reply after it got the client's first packet.
+    /// The server that received the client's first packet and then closed the connection without a reply; nil
+    /// if that has not happened.
     var silentTarget: ProxyTarget?
-    /// The requests for encryption that the client has its answer to.
+    /// The client's requests for encryption (SSL or GSS) that the proxy has already answered.
     var answeredRequests: [StartupPacket.Kind] = []
     var toServer = Pipe()
     var toClient = Pipe()
     var restTimer: TimerID?
     var cancelHold: CancelHold?
-    /// Each `ReplyHold` that this session is under, with the epoch of its primary.
+    /// The active holds (`ReplyHold`) that delay this session's replies. Each entry maps the hold's ID to the
+    /// epoch (election term) of the primary that the hold is for.
     var holds: [UInt64: UInt64] = [:]
     var heldReply: HeldReply?
     var heldReplies: UInt64 = 0
-    /// This is set until it is known what the client wants inside TLS.
+    /// Decides when the client's first encrypted packet, which may be a cancel request, goes to the server.
+    /// It is set only while TLS passes through the proxy and the purpose of the connection is still unknown.
     var gate: FirstPacketGate?
-    /// The server connection of the session that this session's cancel means.
+    /// If this session carries a cancel request: the server connection of the session to be cancelled, once
+    /// that session has begun to hold back its replies. Otherwise nil.
     var cancelled: ServerConnection?
-    /// Servers that this one's cancel may be for and has not been to.
+    /// If this session carries a cancel request: the servers that the request may be for and has not been
+    /// sent to yet.
     var cancelling: [ProxyTarget] = []
-    /// The server connection of the session that this session's cancel means, if this proxy follows that
-    /// session.
+    /// If this session carries a cancel request: the server connection of the session to be cancelled,
+    /// provided that this proxy found that session by its cancel key. Otherwise nil.
     var cancelDestination: ServerConnection?
-    /// This is set while the proxy reads the session's messages.
+    /// The object that parses and relays the session's protocol messages; nil while the proxy does not read
+    /// them.
     var followed: FollowedSession?
-    /// Set while this connection may carry the cancel of a held statement.
+    /// This connection's entry in `UnreadConnections`. It is set while the connection's first packet inside
+    /// TLS is unread, and so might cancel a statement that the proxy is holding back during a switchover.
     var unread: UnreadConnections.Entry?
-    /// Of a client that has come during a move: its connection slot, and the scopes in which it needs none.
+    /// These two apply to a new client that arrives while sessions are moving to a new primary. `slot` is the
+    /// connection slot lent to the client. `clearedScopes` are the connection limits (of the server, a role
+    /// or a database) under which the client no longer has to wait for a slot.
     var slot: ConnectionSlots.Loan?
     var clearedScopes: [ConnectionSlots.Scope] = []
-    /// These are set where the proxy terminates TLS.
+    /// The TLS state for the client's connection, for the server's connection, and for the login in progress.
+    /// All three are nil unless the proxy terminates TLS.
     var clientTLS: TLSLeg?
     var serverTLS: TLSLeg?
     var greeting: TLSGreeting?
-    /// The client began with a TLS handshake, and the proxy has put a request for TLS before it in
-    /// `received`.
+    /// Whether the client started directly with a TLS handshake, and the proxy has inserted an SSLRequest at
+    /// the start of `received` to treat it like other clients.
     var isDirectTLS = false
-    /// The proxy has tried to terminate this session's TLS, and can't.
+    /// Whether the proxy tried to terminate this session's TLS and failed, so that it passes the TLS through
+    /// to the server.
     var passesTLS = false
-    /// The value of `seenAs`, once it has been looked up.
+    /// The cached value of `seenAs`, the local address of the connection to the server; nil until it is
+    /// looked up.
     var knownSeenAs: SocketAddress?
     private var timer: TimerID?
-    /// Set when the client first had to wait.
+    /// The time at which the client is refused if it still has no server. It is set when the client first has
+    /// to wait, and is nil while the client does not count as waiting.
     var holdUntil: Deadline?
 
     var isWaiting: Bool { stage == .waiting }
-    /// A part of the client's next packet is kept, and the rest is awaited.
+    /// Whether the proxy has buffered a part of the client's next packet, and is waiting for the rest.
     var isUnfinished: Bool {
         switch stage {
         case .startup, .refusing, .challenged: !received.isEmpty
@@ -145,7 +171,7 @@ final class Session {
         }
     }
 
-    /// Closes both sides.
+    /// Closes the connections to the client and to the server, and removes the session from its worker.
     func end() {
         setTimer(nil)
         (unread, slot) = (nil, nil)
@@ -161,9 +187,10 @@ final class Session {
 
     // MARK: Directives
 
-    /// The target is no longer the primary.
+    /// Disconnects the session from its server, because the agent no longer routes clients to that server.
     ///
-    /// - Returns: true when the session was cut, false when it can wait for the next primary.
+    /// - Returns: true if an established session was terminated. False if the session can wait for the next
+    ///   primary, or only carried a cancel request.
     func leaveTarget() -> Bool {
         if let followed {
             followed.loseServer()
@@ -177,7 +204,8 @@ final class Session {
             return true
         case .connecting, .introducing, .negotiating, .handshaking, .greeting:
             closeServer()
-            // This ends a cancel, because the session that it means is gone.
+            // If the session carries a cancel request, `hold` ends it, because the session to be cancelled is
+            // gone.
             hold()
             return false
         case .cancelling, .signalling:
@@ -189,9 +217,9 @@ final class Session {
         }
     }
 
-    /// This is for a session that the proxy does not read.
-    /// Between two commands a client understands why its session ends. Elsewhere it would take the message
-    /// for a part of the answer.
+    /// Sends the client an error that says why its session ends, in a session whose messages the proxy does
+    /// not parse. The error is sent only between two commands. At any other time the client would read it as
+    /// a part of the server's reply.
     private func sayFarewell() {
         guard toClient.isBetweenCommands, !toClient.isBlocked else { return }
         _ = try? Sockets.write(client.fd, Refusal.cut.bytes)
@@ -207,7 +235,8 @@ final class Session {
             startTalking()
             relayClient(ready)
         case .leaving: linger(ready)
-        // A client may close when it has said what it wants cancelled.
+        // Stop watching the client's socket, because a client may disconnect as soon as it has sent its
+        // cancel request.
         case .cancelling, .signalling, .detached: wantClient([])
         case .startup, .challenged, .waiting, .connecting, .introducing, .negotiating, .handshaking,
             .decrypting, .refusing:
@@ -222,7 +251,8 @@ final class Session {
         case .bytes(let count): received += room[..<count]
         case .wouldBlock: return
         case .closed:
-            // The readiness probe learns in this way who has declined its request for TLS.
+            // A client may close after the proxy has declined its SSLRequest. It still gets the error, from
+            // which the readiness probe learns that the proxy declined, and not Postgres.
             if case .refusing(let refusal) = stage, received.isEmpty { return tell(refusal) }
             return end()
         case nil: return end()
@@ -231,6 +261,8 @@ final class Session {
         examine()
     }
 
+    /// Parses the bytes in `received` and acts on them, if the current stage is waiting for a packet from the
+    /// client.
     func examine() {
         switch stage {
         case .startup: examineStartup()
@@ -266,18 +298,21 @@ final class Session {
         }
     }
 
-    /// A cancel inside such an encryption could not be told from a session. Clients go on without it.
+    /// Declines the client's request for GSS encryption, so that the client continues without it. Inside that
+    /// encryption the proxy could not distinguish a cancel request from a login.
     private func refuseKerberos() {
         if answerRequest(.kerberosRequest) { examine() }
     }
 
-    /// Answers the request for encryption that `received` begins with.
+    /// Answers the request for encryption at the start of `received` with `byte`, and removes the request
+    /// from `received`.
     ///
-    /// - Returns: false when the client does not take the answer; then the session has ended.
+    /// - Returns: false if the answer could not be delivered to the client. The session has then ended.
     func answerRequest(_ request: StartupPacket.Kind, _ byte: UInt8 = UInt8(ascii: "N")) -> Bool {
         received.removeFirst(8)
         if answeredRequests.contains(request) {
-            // The client has begun its handshake already, with a proxy that passes it through after all.
+            // The proxy agreed to TLS earlier, and then decided to pass TLS through. The client is already in
+            // its handshake, and must not get a second answer.
             if byte == UInt8(ascii: "S") { return true }
         } else {
             answeredRequests.append(request)
@@ -309,21 +344,26 @@ final class Session {
         case .greeting: peekFirstReply()
         case .signalling: readSignalled()
         case .relaying: relayServer(ready)
-        // A server that speaks or closes before it was asked has nothing for the client.
+        // The server sent data or closed the connection before it got a request. Nothing of that is for the
+        // client, so the connection is dropped.
         case .startup, .decrypting: closeServer()
         case .cancelling, .challenged, .waiting, .detached, .refusing, .leaving: break
         }
     }
 
-    /// This is checked when there is a route, since a client may have come before the role was known.
+    /// Whether the client logs in as the replication role, which the proxy refuses. The check is made only
+    /// once the session has a route to a server, because the client may have connected before the agent named
+    /// that role.
     var isReplicationRole: Bool {
         guard packet == .session, let role = worker.newestRoute?.replicationRole else { return false }
         return StartupPacket.logsIn(as: role, received)
     }
 
-    /// Passes on what the client sent; a request for encryption alone, since its answer decides how to go on.
+    /// Sends the client's bytes to the newly connected server. If they begin with an SSLRequest, only that
+    /// request is sent, because the server's answer decides how the session continues.
     ///
-    /// - Parameter sent: how many bytes of `received` the other side has already.
+    /// - Parameter sent: the number of bytes of `received` that the server, or the proxy in front of it, has
+    ///   already been sent.
     func serverConnected(having sent: Int = 0) {
         if packet.isCancel { return sendsCancelInsideTLS ? requestTLS() : signal() }
         if isReplicationRole { return refuse(.replication) }
@@ -361,7 +401,8 @@ final class Session {
         if isDirectTLS { return passTLSThrough() }
         unread = nil
         guard answerRequest(.encryptionRequest, byte) else { return }
-        // The server accepted encryption or sent an error. Either way the rest is between client and server.
+        // The server accepted encryption or sent an error. In both cases the proxy only relays bytes from
+        // here on.
         if byte != UInt8(ascii: "N") {
             gate = FirstPacketGate()
             return startRelaying()
@@ -413,7 +454,7 @@ final class Session {
     // MARK: The loop
 
     func wantClient(_ interest: Interest) {
-        // This is the usual case for each packet, so it returns before a handler is allocated.
+        // For most packets the events do not change. Returning early avoids allocating the handler closure.
         if client.interest == interest { return }
         if !worker.watch(&client, interest, { [unowned self] ready in clientReady(ready) }) { endSoon() }
     }
@@ -424,10 +465,12 @@ final class Session {
         server = endpoint
     }
 
-    /// Ends from the loop: a caller that is in the middle of something must not find its descriptors closed.
+    /// Ends the session in a later turn of the event loop, so that the descriptors are not closed while a
+    /// caller is still using them.
     private func endSoon() { setTimer(.zero) { $0.end() } }
 
-    /// Replaces the session's one timer.
+    /// Sets the session's only timer, replacing the previous one. If `time` is nil, the previous timer is
+    /// just cancelled.
     func setTimer(_ time: Deadline?, _ expired: @escaping (Session) -> Void = { _ in }) {
         if let timer { worker.loop.cancel(timer) }
         timer = time.map { time in

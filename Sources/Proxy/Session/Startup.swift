@@ -1,39 +1,46 @@
 internal import Platform
 
-/// The first packet of a client, read just far enough to know what to do with it.
+/// The first packet of a client's connection. The proxy parses only as much of it as is needed to decide how
+/// to handle the connection.
 struct StartupPacket: Equatable {
+    /// What a first packet asks for.
     enum Kind: Equatable {
-        /// SSLRequest: the client waits for one byte before it goes on.
+        /// An SSLRequest. The client waits for a one-byte answer before it continues.
         case encryptionRequest
-        /// GSSENCRequest, likewise.
+        /// A GSSENCRequest. The client waits for a one-byte answer before it continues.
         case kerberosRequest
         case cancel(CancelRequest)
-        /// From another proxy.
+        /// Another proxy asks this proxy to hold back the primary's replies while a possible cancel request
+        /// is delivered.
         case hold(HoldRequest)
-        /// From another proxy, which has a cancel for a session that may have moved.
+        /// Another proxy has a cancel request for a session that may have moved to a new primary, and asks
+        /// for that session's current cancel key.
         case keyLookup
-        /// From another proxy, which brings a client of that port.
+        /// Another proxy forwards a client that connected to its port for the given purpose (writes or
+        /// reads).
         case hop(ProxyPurpose)
         case session
-        /// `replication` is asked for: a standby, pg_basebackup or pg_receivewal, which belong on the node
-        /// itself.
+        /// A startup packet with the `replication` parameter, as sent by a standby, `pg_basebackup` or
+        /// `pg_receivewal`. These clients should connect directly to Postgres.
         case replication
-        /// A TLS handshake without SSLRequest (`sslnegotiation=direct`): nothing in it can be read or
-        /// answered.
+        /// A TLS handshake without a preceding SSLRequest (`sslnegotiation=direct`). The proxy can neither
+        /// read nor answer it as a packet of the PostgreSQL protocol.
         case tls
 
         var isCancel: Bool { if case .cancel = self { true } else { false } }
-        /// The proxy that the client has connected to deals with all other kinds itself.
+        /// Whether a packet of this kind may be forwarded to the proxy on the server's machine. All other
+        /// kinds are handled by the proxy to which the client connected.
         var isForServer: Bool { self == .session || self == .encryptionRequest || self == .tls }
     }
 
+    /// The result of parsing the bytes that a client has sent so far.
     enum Parsed: Equatable {
         case incomplete
         case packet(StartupPacket)
         case invalid(String)
     }
 
-    /// What Postgres itself accepts (MAX_STARTUP_PACKET_LENGTH).
+    /// The maximum length of a startup packet, in bytes. It equals Postgres' own `MAX_STARTUP_PACKET_LENGTH`.
     static let limit = 10_000
     static let tlsHandshake: UInt8 = 0x16
     private static let sslCode: UInt32 = 80_877_103
@@ -41,12 +48,14 @@ struct StartupPacket: Equatable {
     static let sslRequest = [8, sslCode].flatMap(\.bigEndianBytes)
 
     let kind: Kind
-    /// Bytes of the packet, its length word included; for `.tls` all that has come.
+    /// The length of the packet in bytes, including its length field. For `.tls` it is the number of bytes
+    /// received so far.
     let length: Int
 
-    /// Looks at what a client has sent so far; packets may come in pieces.
+    /// Parses the bytes that a client has sent so far. The packet may still be incomplete.
     ///
-    /// - Parameter answered: requests for encryption that the client has its answer to; none is taken twice.
+    /// - Parameter answered: the requests for encryption that the proxy has already answered. Repeating one
+    ///   of them is invalid.
     static func parse(_ bytes: [UInt8], answered: [Kind] = []) -> Parsed {
         if bytes.first == tlsHandshake { return .packet(StartupPacket(kind: .tls, length: bytes.count)) }
         guard bytes.count >= 4 else { return .incomplete }
@@ -95,28 +104,31 @@ struct StartupPacket: Equatable {
         return .packet(StartupPacket(kind: asksReplication ? .replication : .session, length: length))
     }
 
-    /// Whether a session's packet logs in as `role`. Servers cut names at 63 bytes.
+    /// Returns whether the startup packet in `bytes` logs in as `role`. Only the first 63 bytes of the user
+    /// name are compared, because Postgres truncates names to that length.
     static func logsIn(as role: String, _ bytes: [UInt8]) -> Bool {
         parameters(bytes[8..<Int(uint32(bytes, at: 0))]).contains { name, value in
             name == "user" && value.utf8.prefix(63).elementsEqual(role.utf8)
         }
     }
 
-    /// What a session's packet says of a parameter. The server takes the last of several.
+    /// Returns the value of the parameter `name` in a startup packet, or nil if it is absent. If the
+    /// parameter occurs several times, the last value counts, as in Postgres.
     static func value(of name: String, in bytes: [UInt8]) -> [UInt8]? {
         let texts = bytes.dropFirst(8).split(separator: 0, omittingEmptySubsequences: false)
         return stride(from: 0, to: texts.count - 1, by: 2).prefix { !texts[$0].isEmpty }
             .last { texts[$0].elementsEqual(name.utf8) }.map { Array(texts[$0 + 1]) }
     }
 
-    /// The role of a session's packet. Servers cut names at 63 bytes.
+    /// Returns the user name in a startup packet, truncated to 63 bytes as Postgres truncates it.
     static func user(in bytes: [UInt8]) -> [UInt8] { Array(value(of: "user", in: bytes)?.prefix(63) ?? []) }
 
     private static func uint32(_ bytes: [UInt8], at offset: Int) -> UInt32 {
         UInt32(bigEndianBytes: bytes[offset..<offset + 4])
     }
 
-    /// Names and values, each ended by a zero byte; an empty name ends the list.
+    /// Parses the parameters of a startup packet. Each name and each value ends with a zero byte, and an
+    /// empty name ends the list.
     private static func parameters(_ bytes: ArraySlice<UInt8>) -> [(name: String, value: String)] {
         let texts = bytes.split(separator: 0, omittingEmptySubsequences: false)
         var pairs: [(String, String)] = []
@@ -128,8 +140,8 @@ struct StartupPacket: Equatable {
         return pairs
     }
 
-    /// What the server reads as false: a prefix of false, no or off (but not "o"), or 0. All else may start a
-    /// walsender.
+    /// Returns whether Postgres reads this value of the `replication` parameter as false: "0", or a prefix of
+    /// "false", "no" or "off" other than "o". Any other value may start a walsender.
     private static func isFalse(_ value: String) -> Bool {
         let value = value.lowercased()
         if value.isEmpty || value == "o" { return false }
@@ -137,26 +149,31 @@ struct StartupPacket: Equatable {
     }
 }
 
-/// A client's request that a server process end what it is doing; the rest of the packet authorizes it.
+/// A client's CancelRequest packet, which asks a backend to cancel its current statement. The packet also
+/// contains a secret key that authorizes the request, which is not stored here.
 struct CancelRequest: Equatable {
     static let code: UInt32 = 80_877_102
-    /// The proxies' own code for the same packet: another proxy has looked for the session and sends the
-    /// cancel to its machine.
+    /// The request code that replaces `code` when one proxy forwards a cancel request to the proxy on the
+    /// machine that the session comes from.
     static let passedOnCode: UInt32 = 80_877_198
     static let lookupCode: UInt32 = 80_877_201
     fileprivate static let codes = [code, passedOnCode, lookupCode]
-    /// Length, code, process, and a secret of at least four bytes.
+    /// The minimum length of the packet, in bytes: the length field, the code, the process ID, and a secret
+    /// of at least four bytes.
     fileprivate static let shortest = 16
 
     let process: Int32
     let isPassedOn: Bool
 
-    /// - Parameter key: the process and the secret.
+    /// Builds a cancel packet with the given request code.
+    ///
+    /// - Parameter key: the backend's process ID, followed by its secret.
     static func packet(key: [UInt8], code: UInt32) -> [UInt8] {
         [UInt32(key.count + 8), code].flatMap(\.bigEndianBytes) + key
     }
 
-    /// The packet with its code exchanged.
+    /// Returns a copy of the cancel packet whose request code is `passedOnCode` if `passedOn` is true, and
+    /// the standard `code` otherwise.
     static func packet(_ bytes: [UInt8], passedOn: Bool) -> [UInt8] {
         let code = passedOn ? passedOnCode : code
         var packet = bytes
@@ -165,15 +182,18 @@ struct CancelRequest: Equatable {
     }
 }
 
-/// Why a client is turned away, in the form of Postgres' own ErrorResponse.
+/// An error with which the proxy refuses a client or terminates its session. It is sent as a FATAL
+/// ErrorResponse, like an error from Postgres.
 struct Refusal: Error, Equatable {
-    /// The kind is nil for a client that had been admitted.
+    /// The reason under which the refusal is counted; nil if the error terminates a session that was already
+    /// established.
     let kind: RefusalKind?
     let state: String
     let message: String
     let hint: String?
 
-    /// Nobody can serve the client now; clients and pools know this state as "try again".
+    /// Returns the error for a client for which no server is available. Clients and connection pools treat
+    /// its SQLSTATE, 57P03, as "try again".
     static func nowhere(_ purpose: ProxyPurpose, _ reason: String, kind: RefusalKind = .noServer) -> Refusal {
         let (what, next) =
             switch purpose {
@@ -187,7 +207,8 @@ struct Refusal: Error, Equatable {
                 : "Try again; the connection goes to \(next) as soon as there is one.")
     }
 
-    /// This is the error that Postgres itself sends when it is shut down.
+    /// The error that terminates a session when the primary changes. Its SQLSTATE, 57P01, is the one that
+    /// Postgres sends when it shuts down.
     static let cut = Refusal(
         kind: nil, state: "57P01",
         message: "terminating connection because the cluster's primary has changed",

@@ -2,11 +2,13 @@ internal import Glibc
 internal import Platform
 internal import Synchronization
 
-/// How a session finds its server, and waits while there is none.
+/// The steps by which a session connects to its server. While no server is available, the client is *held*:
+/// it waits in the worker's queue for a limited time.
 extension Session {
-    /// Goes to the primary if there is one, else waits.
+    /// Connects the session to the server of the current route, or makes the session wait if no server is
+    /// available.
     ///
-    /// - Parameter asProbe: tries although the last attempt of another session failed.
+    /// - Parameter asProbe: true to try even though the worker's last attempt to connect failed.
     func tryConnect(asProbe: Bool = false) {
         guard isWaiting else { return }
         if let arrival { return connectArrived(arrival) }
@@ -26,7 +28,8 @@ extension Session {
             !worker.keeper.admits(self, with: startup)
         {
             hold()
-            // Another session must try in its place.
+            // This session was chosen to test the server for all waiting sessions, but must itself wait for a
+            // connection slot. Wake the others, so that one of them tries instead.
             if asProbe { worker.admitWaiting() }
             return
         }
@@ -53,7 +56,8 @@ extension Session {
         stage = .connecting
         let limit = BootClock.now() + Limit.connect
         setTimer(min(limit, holdUntil ?? .never)) { session in
-            // The end of the hold time says nothing of the server, and must not replace what is known of it.
+            // The client's time to wait ran out before the connect timeout. That is no failure of the server,
+            // so it must not overwrite the last recorded connection error.
             if !limit.isPast { return session.giveUpHolding() }
             let address = session.serverAddress.map { "\($0)" } ?? ""
             let text = "\(address): no answer within \(Limit.connect.wholeSeconds) s"
@@ -69,20 +73,24 @@ extension Session {
             return cancelNext(request)
         }
         closeServer()
-        // This comes first, so that the retry finds this session waiting.
+        // The session is queued before the failure is reported, so that the worker's retry finds it waiting.
         hold()
         worker.connectFailed(error)
     }
 
+    /// Queues the session until a server is available. The session is ended or refused instead if it may not
+    /// wait, for example because too many clients are waiting already.
     func hold() {
         if packet.isCancel { return end() }
-        // By the next attempt other sessions may be absent.
+        // Give the connection slot back. By the next attempt, other sessions that are moving to a new primary
+        // may need it.
         if slot != nil, kept == nil { (slot, clearedScopes) = (nil, []) }
         if arrival != nil { return decline("the primary has changed") }
         if worker.holdReason == StandingHold.lasting.rawValue {
             return refuse(.nowhere(worker.purpose, StandingHold.lasting.rawValue))
         }
-        // A session that moves has its own deadline, and does not count as a new client.
+        // A session that is moving to a new primary has its own deadline, and does not count against the
+        // limit on waiting clients.
         if holdUntil == nil, kept == nil {
             let limit = worker.options.holdLimit
             if worker.counters.held.add(1, ordering: .relaxed).newValue > limit {
@@ -103,7 +111,9 @@ extension Session {
         setTimer(holdUntil) { $0.giveUpHolding() }
     }
 
-    /// A hold for an upgrade goes on while there is an agent to end it, or one may be restarting.
+    /// Refuses the client, whose time to wait has run out. During an upgrade of PostgreSQL the wait is
+    /// extended instead, as long as the agent is connected or was connected so recently that it may be
+    /// restarting.
     private func giveUpHolding() {
         let (reason, time) = (worker.holdReason, worker.options.holdTime)
         let hasAgent = worker.counters.agentSeenAt.load(ordering: .relaxed) > BootClock.now() - time
@@ -114,13 +124,14 @@ extension Session {
         setTimer(holdUntil) { $0.giveUpHolding() }
     }
 
-    /// Resumes a hold that began in another worker or before a re-exec.
+    /// Counts the session as waiting until `end`. It is used for a wait that began in another worker, or
+    /// before the proxy re-executed itself.
     func goOnHolding(until end: Deadline) {
         holdUntil = end
         worker.counters.held.add(1, ordering: .relaxed)
     }
 
-    /// Stops counting the session as held.
+    /// Stops counting the session among the clients that wait for a server.
     func release() {
         if holdUntil == nil { return }
         holdUntil = nil

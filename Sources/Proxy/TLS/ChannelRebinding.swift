@@ -1,12 +1,14 @@
 internal import Platform
 
-/// Carries a SCRAM login to a server whose certificate is not the one that the client was shown
-/// (docs/internals/proxy.md: Terminating TLS).
+/// Translates a SCRAM login for a server whose certificate differs from the one that the proxy presented to
+/// the client (docs/internals/proxy.md: Terminating TLS).
 ///
-/// With channel binding the client signs the certificate that it saw, and the server would refuse that. So
-/// the proxy checks the client's binding itself, and signs the exchange again for the server's certificate.
-/// All other logins pass unchanged, unless the server is a stranger.
+/// With channel binding, the client's proof covers the certificate that the client saw, so the server would
+/// reject the proof. The proxy therefore checks the client's channel binding itself, and computes a new proof
+/// for the server's certificate. Logins without channel binding pass unchanged, unless the proxy lacks the
+/// server's private key (see `isStranger`).
 struct ChannelRebinding {
+    /// The message of the SCRAM exchange that is expected next.
     private enum Step {
         case mechanisms
         case clientFirst
@@ -16,27 +18,31 @@ struct ChannelRebinding {
         case done
     }
 
-    /// The binding data of the certificate that the client saw, and of the server's.
+    /// The channel binding data of the certificate that the client saw (`shown`), and of the server's
+    /// certificate (`actual`).
     private let shown: [UInt8]
     private let actual: [UInt8]
-    /// The proxy does not have the server's key. Only SCRAM with channel binding can then prove that the
-    /// server belongs to the cluster, and before that the server must get no password and no statement.
+    /// Whether the proxy lacks the private key of the server's certificate. Only SCRAM with channel binding
+    /// can then prove that the server belongs to the cluster. Until it has, the server must get no password
+    /// and no statement, because it may be an impostor.
     private let isStranger: Bool
     let user: [UInt8]
 
     private var step = Step.mechanisms
     private var unread: (client: [UInt8], server: [UInt8]) = ([], [])
-    /// The channel binding that the client's last message must repeat.
+    /// The GS2 header and channel binding data that the client's final SCRAM message must contain.
     private var clientChannel: [UInt8] = []
-    /// The part of the AuthMessage that is the same for both sides.
+    /// The start of SCRAM's AuthMessage, which is the same in the client's exchange and in the server's.
     private var common: [UInt8] = []
     private var signatures: (expected: [UInt8], forClient: [UInt8])?
     private var hasVerifier = false
     private var verifier: Verifier?
 
-    /// The bytes to send, which the caller takes after each call.
+    /// The bytes to send to the server and to the client. The caller must send and clear them after each call
+    /// of `take`.
     var output: (toServer: [UInt8], toClient: [UInt8]) = ([], [])
-    /// The caller must ask for the role's verifier and reset this.
+    /// Whether the role's SCRAM verifier is needed. The caller must then request the verifier from the agent,
+    /// and reset this flag.
     var wantsVerifier = false
     var isDone: Bool { step == .done }
 
@@ -54,7 +60,9 @@ struct ChannelRebinding {
         try advance()
     }
 
-    /// - Parameter verifier: nil if the role has no SCRAM password, so that the login must fail.
+    /// Continues the login with the role's SCRAM verifier, which the agent has supplied.
+    ///
+    /// - Parameter verifier: nil if the role has no SCRAM password. The login then fails.
     mutating func take(_ verifier: Verifier?) throws(Refusal) {
         (self.verifier, hasVerifier) = (verifier, true)
         try advance()
@@ -87,7 +95,8 @@ struct ChannelRebinding {
         return Frame(Unicode.Scalar(bytes[0]), Array(bytes[5..<end]))
     }
 
-    /// Leaves the rest of the login to the client and the server.
+    /// Stops translating, so that this message and the rest of the login pass unchanged. If the server is not
+    /// known to belong to the cluster, the login is refused instead.
     private mutating func passUnchanged(_ frame: Frame) throws(Refusal) -> Frame {
         if isStranger { throw .certificateChanged }
         step = .done
@@ -142,7 +151,8 @@ struct ChannelRebinding {
         step = .signature
         guard let verifier = verifier.take(), let again = verifier.proof(of: wanted, from: proof, of: signed)
         else {
-            // The password is wrong. The server refuses the client's own proof, and logs that as usual.
+            // The password is wrong. Forward the client's original proof, so that the server rejects the
+            // login and logs it as usual.
             return Frame("p", final + frame.body[last...])
         }
         signatures = (verifier.signature(of: wanted), verifier.signature(of: signed))
@@ -156,17 +166,20 @@ extension Refusal {
         message: "the server's TLS certificate changed while this connection was being opened",
         hint: "Try again.")
 
-    /// After this state a client that only prefers TLS tries again without it.
+    /// The error for a client that uses TLS when the server declines TLS. After the SQLSTATE 28000, a client
+    /// with `sslmode=prefer` tries again without TLS.
     static let withoutTLS = Refusal(
         kind: .noServer, state: "28000", message: "the server no longer accepts TLS connections", hint: nil)
 
-    /// This is the error that Postgres itself sends in that case.
+    /// The error for a client whose channel binding does not match the certificate that it was shown.
+    /// Postgres sends the same error in that case.
     fileprivate static let channelBinding = Refusal(
         kind: .malformed, state: "28000", message: "SCRAM channel binding check failed", hint: nil)
 }
 
 extension FollowedSession {
-    /// Gives the rebinding its input, and passes on what comes out.
+    /// Runs `step` on the session's `ChannelRebinding`, and sends the resulting bytes to the server and the
+    /// client.
     func rebind(_ step: (inout ChannelRebinding) throws(Refusal) -> Void) throws(Stop) {
         guard var current = rebinding.take() else { return }
         do { try step(&current) } catch { throw .refused(error) }
@@ -181,7 +194,8 @@ extension FollowedSession {
         let epoch = worker.primaryRoute?.target.epoch ?? 0
         worker.keeper.ask(role: role, since: epoch, at: epoch) { [weak self] admission in
             self?.perform { () throws(Stop) in
-                // An agent that gives out no verifiers knows of no history either.
+                // `historyEnd` is nil if the agent does not hand out verifiers at all. That must not be
+                // mistaken for a wrong password, so the client is told to try again.
                 guard let admission, admission.historyEnd != nil else { throw .refused(.certificateChanged) }
                 try self?.rebind { rebinding throws(Refusal) in try rebinding.take(admission.verifier) }
             }

@@ -1,9 +1,11 @@
 internal import Platform
 
-/// Runs the public-key steps of one worker's TLS handshakes. Each takes about a millisecond, for which the
-/// worker would relay nothing. Used on the worker's thread only.
+/// Runs the public-key steps of one worker's TLS handshakes on a second thread. Each step takes about a
+/// millisecond, during which the worker could otherwise not relay its other sessions. Only the worker's
+/// thread may call the methods.
 final class HandshakeThread {
-    /// The result of `TLSLeg.decrypt`, in memory of its own.
+    /// A copy of the result of `TLSLeg.decrypt`. Unlike the original, it owns its bytes, and so can be passed
+    /// between threads.
     struct Step: Sendable {
         let plain: [UInt8]
         let answer: [UInt8]
@@ -16,7 +18,8 @@ final class HandshakeThread {
         }
     }
 
-    /// `@unchecked Sendable`: only the second thread uses the room.
+    /// The second thread and its buffers. `@unchecked Sendable` is safe because only that thread uses the
+    /// buffers in `room`.
     private struct Second: @unchecked Sendable {
         let thread: WorkerThread
         let room = TLSLeg.Room()
@@ -28,10 +31,12 @@ final class HandshakeThread {
 
     init(loop: EventLoop) { self.loop = loop }
 
-    /// A re-exec forks the process, which is safe only while no other thread is inside OpenSSL.
+    /// Whether no handshake step is running. Before the proxy re-executes itself it forks, which is safe only
+    /// while no other thread is inside OpenSSL.
     var isIdle: Bool { running == 0 }
 
-    /// Gives a leg the bytes of its peer. Nobody else may use the leg until `done` is called.
+    /// Processes bytes from the TLS peer on the second thread, and calls `done` with the result on the
+    /// worker's thread. No other code may use `leg` until `done` is called.
     func step(_ leg: TLSLeg, with bytes: [UInt8], then done: @escaping (Step) -> Void) {
         do {
             let second =

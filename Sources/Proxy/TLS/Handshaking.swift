@@ -1,9 +1,10 @@
 internal import Platform
 
-/// How a session makes the proxy's own TLS connection to its server. The client is then shown the server's
-/// own certificates, so that channel binding holds. Where the proxy lacks their key, TLS passes through.
+/// The steps by which a session makes the proxy's own TLS connection to the server. The proxy then presents
+/// the server's certificate to the client, so that SCRAM channel binding works from end to end. If the proxy
+/// lacks the private key of that certificate, it passes the client's TLS through to the server instead.
 extension Session {
-    /// The server has agreed to TLS.
+    /// Starts the TLS handshake with the server, which has accepted the SSLRequest.
     func shakeHands() {
         guard let leg = TLSLeg(in: worker.tls.room) else { return handshakeFailed() }
         (serverTLS, stage) = (leg, .handshaking)
@@ -31,7 +32,8 @@ extension Session {
 
     private func take(_ step: HandshakeThread.Step, of leg: TLSLeg) {
         guard !step.hasFailed, !step.isClosed, step.plain.isEmpty else { return handshakeFailed() }
-        // A socket that has carried so little has room for it.
+        // The handshake is small enough for the send buffer of a new socket, so a partial write counts as a
+        // failure.
         guard let server, (try? Sockets.write(server.fd, step.answer)) == .bytes(step.answer.count) else {
             return serverLost()
         }
@@ -39,8 +41,9 @@ extension Session {
         if packet.isCancel { return signal() }
         if let kept { return kept.logIn() }
         if worker.tls.knows(leg) { return meetClient(behind: leg) }
-        // The operator may have replaced the key a moment ago. A session that passed through for that reason
-        // would stay unread for all its life.
+        // The proxy lacks the server's key, but the operator may just have replaced that key. Have the agent
+        // rewrite the key file first. Otherwise the session would pass TLS through for its whole life, and
+        // the proxy could never read its messages.
         wantServer([])
         worker.ask(ProxyQuestion(epoch: 0, .keys), within: .zero) { [weak self] _ in
             guard let self, stage == .handshaking, serverTLS === leg else { return }
@@ -62,7 +65,8 @@ extension Session {
         if greeting == nil { passTLSThrough() } else { refuse(.certificateChanged) }
     }
 
-    /// Begins again with another connection to the server, which shakes hands with the client itself.
+    /// Gives up terminating TLS. It opens a new connection to the server, on which the server performs the
+    /// TLS handshake with the client itself.
     func passTLSThrough() {
         if stage == .decrypting { received = StartupPacket.sslRequest + received }
         if exchange(&isDirectTLS, with: false) {
@@ -73,10 +77,11 @@ extension Session {
         connectAnew()
     }
 
-    /// Ends TLS in order, unless that would overtake bytes that wait.
+    /// Sends the TLS alert `close_notify` on `fd`. Nothing is sent if bytes are still pending in `pipe`,
+    /// because the alert would overtake them.
     func closeTLS(_ tls: TLSLeg?, on fd: Int32, after pipe: Pipe) {
         guard let tls, !tls.isLent, !pipe.isBlocked, !pipe.hasEnded else { return }
-        // A peer that misses the alert still sees the close.
+        // A failed write is ignored. The peer still notices that the connection is closed.
         _ = try? Sockets.write(fd, tls.close())
     }
 }

@@ -2,6 +2,7 @@ internal import CProxyTLS
 internal import Glibc
 internal import Platform
 
+/// Byte operations that the proxy's SCRAM code needs.
 extension [UInt8] {
     mutating func wipe() {
         withUnsafeMutableBytes { bytes in bytes.baseAddress.map { explicit_bzero($0, bytes.count) } ?? () }
@@ -14,9 +15,9 @@ extension [UInt8] {
     }
 }
 
-/// A key or a proof of SCRAM, which is wiped when it is released.
+/// A SCRAM key or proof. Its bytes are overwritten with zeros when the object is deallocated.
 ///
-/// `@unchecked Sendable`: nothing changes it before that.
+/// `@unchecked Sendable`: the bytes never change between initialization and deallocation.
 final class ScramSecret: Hashable, @unchecked Sendable {
     private(set) var bytes = [UInt8](repeating: 0, count: MessageCode.length)
 
@@ -37,14 +38,16 @@ final class ScramSecret: Hashable, @unchecked Sendable {
     func hash(into hasher: inout Hasher) { hasher.combine(bytes.count) }
 }
 
-/// What Postgres stores of a password. It is not enough to log in.
+/// The two keys that Postgres stores for a SCRAM password. They can check a client's proof, but are not
+/// enough to log in.
 public struct Verifier: Hashable, Sendable {
     let storedKey: ScramSecret
     let serverKey: ScramSecret
 
-    /// For agents. The proxy, which has the clients' proofs, puts no key into a string: that can't be wiped.
+    /// Parses a verifier from a string. Only the agent should use this initializer. The proxy also sees the
+    /// clients' proofs, so it never puts a key into a string, which can't be wiped from memory.
     ///
-    /// - Parameter text: the end of `rolpassword`, `StoredKey:ServerKey`.
+    /// - Parameter text: the last part of `pg_authid.rolpassword`, `StoredKey:ServerKey`.
     public init?(_ text: String) { self.init(bytes: [UInt8](text)[...]) }
 
     var text: String { String(decoding: storedKey.base64 + ":".utf8 + serverKey.base64, as: UTF8.self) }
@@ -57,9 +60,10 @@ public struct Verifier: Hashable, Sendable {
         (storedKey, serverKey) = (stored, server)
     }
 
-    /// Turns a client's proof of one exchange into the proof of another.
+    /// Computes the client's proof for the AuthMessage `exchange`, from the client's `proof` for another
+    /// AuthMessage, `signed`.
     ///
-    /// - Returns: the proof in base64; nil when the client's proof does not belong to this password.
+    /// - Returns: the new proof in base64; nil if the client's proof does not match this verifier.
     func proof(of exchange: [UInt8], from proof: ScramSecret, of signed: [UInt8]) -> [UInt8]? {
         var again = [UInt8](repeating: 0, count: MessageCode.length)
         defer { again.wipe() }
@@ -68,11 +72,12 @@ public struct Verifier: Hashable, Sendable {
         return isRight ? again.base64 : nil
     }
 
-    /// What a server that knows the password answers to an exchange.
+    /// Returns the ServerSignature that a server with this verifier sends for the AuthMessage `exchange`.
     func signature(of exchange: [UInt8]) -> [UInt8] { MessageCode.of(exchange, key: serverKey.bytes) ?? [] }
 }
 
-/// The codes of the Authentication message.
+/// The subtypes of the server's Authentication message that occur in a SCRAM login: AuthenticationOk,
+/// AuthenticationSASL, AuthenticationSASLContinue and AuthenticationSASLFinal.
 enum AuthenticationRequest: UInt32 {
     case accepted = 0
     case mechanisms = 10
@@ -87,11 +92,11 @@ enum SCRAM {
     static let comma = UInt8(ascii: ",")
     static let mechanism = [UInt8]("SCRAM-SHA-256")
     static let unboundHeader = [UInt8]("n,,")
-    /// The mechanism and the gs2-header of a login with channel binding.
+    /// The mechanism name and the GS2 header of a SCRAM login with channel binding.
     static let boundMechanism = [UInt8]("SCRAM-SHA-256-PLUS")
     static let boundHeader = [UInt8]("p=tls-server-end-point,,")
 
-    /// The SASLInitialResponse.
+    /// Builds the client's SASLInitialResponse message from a mechanism name and the first SCRAM message.
     static func firstMessage(_ mechanism: [UInt8], _ text: [UInt8]) -> Frame {
         Frame("p", mechanism + [0] + UInt32(text.count).bigEndianBytes + text)
     }

@@ -1,26 +1,31 @@
 internal import Platform
 
-/// The state of a client whose TLS the proxy terminates, from the handshake until a server gets its login.
+/// The state of a client whose TLS the proxy terminates. It exists from the start of the handshake until the
+/// client's startup packet is sent to a server.
 struct TLSGreeting {
     let certificate: ServerCertificate
-    /// This is set if the proxy shakes hands only to tell the client why it is refused.
+    /// The error to send, if the proxy performs the handshake only in order to refuse the client; otherwise
+    /// nil.
     let refusal: Refusal?
-    /// Once the proxy has answered the client's hello, it can no longer pass TLS through.
+    /// Whether the proxy has answered the client's ClientHello. From then on it can no longer pass the TLS
+    /// through to the server.
     var hasAnsweredHello = false
-    /// What the client has sent inside TLS.
+    /// The decrypted bytes that the client has sent so far.
     var plain: [UInt8] = []
-    /// The client's first packet, once that is complete and is a login.
+    /// The client's startup packet; nil until the first packet is complete and has proved to be a login.
     var login: [UInt8]?
 }
 
-/// How a session shakes hands with its client, and reads the first packet inside TLS.
+/// The steps by which a session performs the TLS handshake with its client, and reads the client's first
+/// packet inside TLS.
 extension Session {
-    /// Whether the client has asked for TLS, and nobody has begun a handshake with it yet.
+    /// Whether the client has asked for TLS, and the proxy has not started a handshake with the client yet.
     var wantsTLS: Bool {
         followed == nil && clientTLS == nil && (packet == .encryptionRequest || packet == .tls)
     }
 
-    /// Makes a hello that came without a request for TLS look like one whose request has been answered.
+    /// If the client started directly with a TLS handshake, changes the session's state as if the client had
+    /// sent an SSLRequest that was already answered. Later code can then treat both kinds of client alike.
     func treatDirectTLSAsRequested() {
         guard received.first == StartupPacket.tlsHandshake else { return }
         received = StartupPacket.sslRequest + received
@@ -28,9 +33,11 @@ extension Session {
         answeredRequests.append(.encryptionRequest)
     }
 
-    /// Agrees to TLS. The session may or may not have a server at this point.
+    /// Accepts the client's request for TLS, and starts the handshake with `certificate`. The session need
+    /// not have a server yet.
     func greet(showing certificate: ServerCertificate, toRefuse refusal: Refusal? = nil) {
-        // For a login, only the server knows whether it allows an older version of TLS.
+        // Versions before TLS 1.3 are allowed only for sending a refusal. For a login, only the server knows
+        // whether it permits them.
         guard let leg = TLSLeg(showing: certificate, allowsOlderTLS: refusal != nil, in: worker.tls.room)
         else {
             return end()
@@ -71,14 +78,16 @@ extension Session {
         if !before.hasAnsweredHello {
             received += bytes
             guard received.count + StartupPacket.sslRequest.count < Limit.handshakeBytes else { return end() }
-            // The client may lack TLS 1.3.
+            // The handshake may have failed because the client does not support TLS 1.3, so let the server
+            // try.
             if step.hasFailed, before.refusal == nil { return passTLSThrough() }
             if !step.answer.isEmpty {
                 greeting?.hasAnsweredHello = true
                 received = []
             }
         }
-        // A socket that has carried so little has room for the answer.
+        // The handshake is small enough for the send buffer of a new socket, so a partial write counts as a
+        // failure.
         guard
             step.answer.isEmpty || (try? Sockets.write(client.fd, step.answer)) == .bytes(step.answer.count),
             !step.hasFailed
@@ -92,13 +101,15 @@ extension Session {
         guard let greeting else { return }
         switch StartupPacket.parse(greeting.plain) {
         case .incomplete where isClosed:
-            // The readiness probe learns in this way that no server was behind its handshake.
+            // The client closed TLS without logging in. If there is no server for it, it still gets the
+            // error, from which the readiness probe learns that its handshake reached only the proxy.
             let waited = holdUntil != nil && worker.openPrimary == nil
             let refusal = greeting.refusal ?? (waited ? .nowhere(worker.purpose, worker.holdReason) : nil)
             if let refusal { tell(refusal) } else { end() }
         case .incomplete: worker.noteUnfinished(self)
         case .invalid(let why): refuse(.protocolViolation(why))
-        // Postgres requires this too, so that a client of another protocol can't be led to it.
+        // Postgres also requires ALPN for direct TLS, so that a client of another protocol can't be tricked
+        // into connecting to it.
         case .packet where isDirectTLS && clientTLS?.hasAgreedOnProtocol != true:
             refuse(.protocolViolation("a direct TLS connection must use the ALPN protocol \"postgresql\""))
         case .packet(let first):

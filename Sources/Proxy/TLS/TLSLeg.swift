@@ -1,8 +1,10 @@
 internal import CProxyTLS
 
-/// The proxy's end of a TLS connection with a client or a server. One thread uses it at a time.
+/// The proxy's end of a TLS connection with a client or a server. It encrypts and decrypts bytes in memory,
+/// and does no I/O itself. Only one thread may use it at a time.
 final class TLSLeg: @unchecked Sendable {
-    /// The room for results, which all legs of a worker share. Each call overwrites it.
+    /// The output buffers that all TLS connections of one thread share. Each call that encrypts or decrypts
+    /// overwrites the previous results.
     final class Room {
         fileprivate let plain = UnsafeMutablePointer<UInt8>.allocate(capacity: Int(TLS_ROOM_BYTES))
         fileprivate let cipher = UnsafeMutablePointer<UInt8>.allocate(capacity: Int(TLS_ROOM_BYTES))
@@ -13,9 +15,11 @@ final class TLSLeg: @unchecked Sendable {
         }
     }
 
+    /// The result of one call of `decrypt`. Its bytes point into the shared buffers, and are valid only until
+    /// the next call.
     struct Decrypted {
         let plain: Bytes
-        /// What the peer must get: a part of the handshake, or an alert.
+        /// The bytes that must be sent back to the peer: a part of the handshake, or an alert.
         let answer: Bytes
         let isClosed: Bool
         let hasFailed: Bool
@@ -24,15 +28,16 @@ final class TLSLeg: @unchecked Sendable {
     static let chunkBytes = Int(TLS_CHUNK_BYTES)
 
     let handle: OpaquePointer
-    /// That of the worker that has the leg.
+    /// The output buffers of the worker that currently owns this connection.
     var room: Room
-    /// The `HandshakeThread` is using the leg.
+    /// Whether the `HandshakeThread` is using this connection, so that the worker must not use it.
     var isLent = false
 
-    /// A leg to a server.
+    /// Creates the proxy's end of a TLS connection to a server. Returns nil if OpenSSL fails.
     convenience init?(in room: Room) { self.init(tls_load() ? tls_connect() : nil, room) }
 
-    /// A leg to a client.
+    /// Creates the proxy's end of a TLS connection from a client, to which it presents `certificate`. Returns
+    /// nil if OpenSSL fails.
     convenience init?(showing certificate: ServerCertificate, allowsOlderTLS: Bool, in room: Room) {
         self.init(tls_accept(certificate.handle, allowsOlderTLS), room)
     }
@@ -45,20 +50,24 @@ final class TLSLeg: @unchecked Sendable {
     deinit { tls_free(handle) }
 
     var isEstablished: Bool { tls_is_established(handle) }
-    /// Whether the client has named the protocol of PostgreSQL by ALPN.
+    /// Whether the client has selected the protocol "postgresql" by ALPN.
     var hasAgreedOnProtocol: Bool { tls_has_protocol(handle) }
 
-    /// Whether the server behind this leg has presented that certificate, and proved that it has the key.
+    /// Returns whether the server of this connection has presented `certificate`, and has proved that it has
+    /// the private key.
     func hasShown(_ certificate: ServerCertificate) -> Bool { tls_identity_is_of(certificate.handle, handle) }
 
-    /// The data that binds a SCRAM exchange to the server's certificate.
+    /// The SCRAM channel binding data (`tls-server-end-point`) of the server's certificate.
     var binding: [UInt8] {
         var binding = [UInt8](repeating: 0, count: Int(TLS_BINDING_BYTES))
         let count = tls_binding(handle, &binding)
         return Array(binding[..<count])
     }
 
-    /// - Parameter bytes: at most `chunkBytes`, as for `encrypt`.
+    /// Processes bytes that were received from the peer, which may be a part of the handshake or encrypted
+    /// data.
+    ///
+    /// - Parameter bytes: at most `chunkBytes` bytes. The same limit applies to `encrypt`.
     func decrypt(_ bytes: Bytes) -> Decrypted { decrypt(bytes, in: room) }
 
     func decrypt(_ bytes: Bytes, in room: Room) -> Decrypted {
@@ -76,7 +85,7 @@ final class TLSLeg: @unchecked Sendable {
         return tls_encrypt(handle, bytes.start, bytes.count, &output) ? Bytes(output) : nil
     }
 
-    /// The alert that ends the connection in order.
+    /// Returns the `close_notify` alert, which the caller sends to shut the TLS connection down cleanly.
     func close() -> Bytes {
         var output = tls_output(start: room.cipher, count: 0)
         tls_close(handle, &output)
@@ -84,12 +93,13 @@ final class TLSLeg: @unchecked Sendable {
     }
 }
 
-/// A server's certificate with its chain and its key, which the proxy can show to clients.
+/// A server's certificate with its chain and its private key, which the proxy can present to clients.
 ///
-/// `@unchecked Sendable`: it never changes, and OpenSSL lets several threads make connections from it.
+/// `@unchecked Sendable`: the object never changes, and OpenSSL lets several threads create connections from
+/// it.
 final class ServerCertificate: @unchecked Sendable {
     fileprivate let handle: OpaquePointer
-    /// The data that binds a SCRAM exchange to this certificate.
+    /// The SCRAM channel binding data (`tls-server-end-point`) of this certificate.
     let binding: [UInt8]
 
     fileprivate init?(_ handle: OpaquePointer?) {
@@ -102,12 +112,13 @@ final class ServerCertificate: @unchecked Sendable {
     deinit { tls_identity_free(handle) }
 }
 
-/// The private keys that the cluster's servers may have.
+/// The private keys that the cluster's Postgres servers may use for TLS. With them the proxy can present a
+/// server's certificate to clients.
 final class ServerKeys {
     private let handle: OpaquePointer
     private var lastShown: ServerCertificate?
 
-    /// - Parameter text: in PEM form.
+    /// Loads the private keys in `text`, which is in PEM format. Returns nil if OpenSSL can't be loaded.
     init?(_ text: String) {
         guard tls_load(), let handle = tls_keys_new() else { return nil }
         self.handle = handle
@@ -124,14 +135,15 @@ final class ServerKeys {
 
     func know(_ server: TLSLeg) -> Bool { tls_keys_know(handle, server.handle) }
 
-    /// The certificate that a server has shown; nil without its key.
+    /// Returns the certificate that `server` has presented; nil if its private key is not among these keys.
     func certificate(of server: TLSLeg) -> ServerCertificate? {
         if let lastShown, server.hasShown(lastShown) { return lastShown }
         lastShown = ServerCertificate(tls_identity_of(handle, server.handle))
         return lastShown
     }
 
-    /// The first certificate in a PEM text, with the others as its chain; nil without its key.
+    /// Returns the first certificate in a PEM text, with the remaining certificates as its chain; nil if its
+    /// private key is not among these keys.
     func certificate(in text: String) -> ServerCertificate? {
         ServerCertificate(tls_identity_read(handle, text, text.utf8.count))
     }
@@ -144,7 +156,7 @@ extension Bytes {
 }
 
 extension Pipe {
-    /// Writes plain text, through TLS if there is any.
+    /// Writes the bytes to `sink`. They are encrypted first if `tls` is not nil.
     mutating func write(_ bytes: Bytes, to sink: Int32, through tls: TLSLeg?) -> Outcome {
         guard let tls else { return write(bytes, to: sink) }
         for start in stride(from: 0, to: bytes.count, by: TLSLeg.chunkBytes) {

@@ -1,9 +1,11 @@
 internal import Platform
 
-/// For whom the proxy may terminate TLS, and with which keys. The agent writes it to the runtime directory: a
-/// line `pass CIDR` for each network whose clients may need their certificate, then keys in PEM form, and
-/// then this node's own server certificate. The line `shared key` says that all members have that
-/// certificate's key.
+/// Says for which clients the proxy may terminate TLS, and with which keys. The agent writes this information
+/// to the file `session-keys` in the runtime directory.
+///
+/// The file has a line `pass CIDR` for each network whose clients may have to present a client certificate to
+/// Postgres, so that their TLS must pass through. Private keys in PEM format follow, and then this node's
+/// server certificate. The line `shared key` means that all members have the private key of that certificate.
 struct TLSPolicy {
     static let fileName = "session-keys"
 

@@ -1,8 +1,10 @@
 internal import Platform
 internal import Synchronization
 
-/// The certificate that the server of each port showed last. All workers share it.
+/// Remembers, for the write port and the read port, the certificate that a server presented most recently.
+/// All workers share one instance.
 final class SeenCertificates: Sendable {
+    /// A certificate, the server that presented it, and the time at which it did so.
     struct Sighting {
         let certificate: ServerCertificate
         let server: ProxyTarget
@@ -17,16 +19,16 @@ final class SeenCertificates: Sendable {
     }
 }
 
-/// Decides for one worker whose TLS the proxy terminates, and which certificate it shows
-/// (docs/internals/proxy.md: Terminating TLS). Used on the worker's thread only.
+/// Decides for one worker whether the proxy terminates a session's TLS, and which certificate it presents to
+/// the client (docs/internals/proxy.md: Terminating TLS). Used only on the worker's thread.
 final class TLSTermination {
     private unowned let worker: Worker
     private(set) lazy var room = TLSLeg.Room()
     private(set) lazy var handshakes = HandshakeThread(loop: worker.loop)
     private lazy var policyFile = WatchedFile<TLSPolicy>(
         worker.options.runtimeDirectory + "/" + TLSPolicy.fileName, TLSPolicy.init)
-    /// A server for whose certificate the proxy has no key is not tried again for a while, or until the keys
-    /// have changed.
+    /// The last server whose TLS the proxy could not terminate, usually because it lacks the server's private
+    /// key. The proxy passes TLS through to that server until the deadline, or until the keys have changed.
     private var foreign: (target: ProxyTarget?, keys: ServerKeys?, until: Deadline)?
     private var warning = ThrottledWarning()
 
@@ -37,7 +39,9 @@ final class TLSTermination {
         set { worker.cancelHandler.certificates[worker.purpose] = newValue }
     }
 
-    /// The file is missing while the cluster passes all TLS through. The agent reports if it can't write it.
+    /// The contents of the agent's key file; nil if the file is missing or invalid. A missing file is not
+    /// logged: it is normal when the cluster passes all TLS through, and the agent itself reports a failure
+    /// to write the file.
     private var policy: TLSPolicy? {
         do { return try policyFile.value() } catch {
             if Files.exists(policyFile.path) {
@@ -49,12 +53,15 @@ final class TLSTermination {
         }
     }
 
-    /// Whether the proxy tries to terminate the TLS of a session that has its connection to a server.
+    /// Returns whether the proxy should try to terminate the TLS of a session that is already connected to
+    /// its server.
     func terminates(_ session: Session) -> Bool {
         isReadHere(session) && mayTerminate(session, for: session.target)
     }
 
-    /// The proxy beside the server reads a session that hops there, unless this proxy must keep it.
+    /// Returns whether this proxy is the one that reads the session's messages. If the session is forwarded
+    /// to the proxy on the server's machine, that proxy reads them, unless this proxy must keep the session
+    /// across a switchover.
     private func isReadHere(_ session: Session) -> Bool {
         guard let route = worker.newestRoute, route.keepsAddresses, session.arrival == nil else {
             return true
@@ -62,7 +69,9 @@ final class TLSTermination {
         return route.member == worker.hopSettings?.node || worker.keeper.keeps(session)
     }
 
-    /// Whether the settings ask for termination, and the client needs no TLS with Postgres itself.
+    /// Returns whether the proxy may terminate the session's TLS. The settings must ask for it, the client
+    /// must not need to present a certificate to Postgres, and no recent attempt with `target` may have
+    /// failed.
     func mayTerminate(_ session: Session, for target: ProxyTarget?) -> Bool {
         guard let route = worker.newestRoute, !session.passesTLS, !session.isPooled,
             route.terminatesTLS || route.keepsSessions && worker.purpose == .writes && session.arrival == nil,
@@ -75,10 +84,12 @@ final class TLSTermination {
 
     // MARK: Servers
 
-    /// Whether the server behind a leg has proved that it has one of the cluster's keys.
+    /// Returns whether the server of this TLS connection has proved that it has one of the cluster's private
+    /// keys.
     func knows(_ server: TLSLeg) -> Bool { policy?.keys.know(server) == true }
 
-    /// The certificate of a server with which a handshake is complete; nil if the proxy lacks its key.
+    /// Returns the certificate that the server presented in its completed handshake, and remembers it for
+    /// later clients. Returns nil if the proxy lacks the certificate's private key.
     func certificate(of server: TLSLeg, at target: ProxyTarget?) -> ServerCertificate? {
         guard let target, let certificate = policy?.keys.certificate(of: server) else { return nil }
         seen = .init(certificate: certificate, server: target)
@@ -100,8 +111,9 @@ final class TLSTermination {
 
     // MARK: Handshakes without a server
 
-    /// The certificate that a server has shown a moment ago. With it, a connection that turns out to be no
-    /// login costs Postgres nothing.
+    /// Returns the certificate of `target` if that server presented it a moment ago and the session may use
+    /// it. The proxy can then perform the client's handshake before it connects to the server, so a
+    /// connection that never logs in starts no Postgres backend.
     func freshCertificate(of target: ProxyTarget, for session: Session) -> ServerCertificate? {
         guard session.wantsTLS, worker.purpose == .writes, let seen, seen.server == target,
             seen.time.elapsed < Limit.freshCertificate,
@@ -110,8 +122,9 @@ final class TLSTermination {
         return seen.certificate
     }
 
-    /// The certificate for a client that comes during a drain, and may bring a cancel for a running
-    /// statement.
+    /// Returns the certificate to present to a client that connects while the primary is draining, that is,
+    /// finishing its statements before it stops. The proxy must read that client's first packet, which may
+    /// cancel a running statement.
     func certificateDuringDrain(for session: Session) -> ServerCertificate? {
         guard session.wantsTLS, worker.purpose == .writes, let route = worker.primaryRoute, route.isDraining,
             mayTerminate(session, for: route.target)
@@ -120,7 +133,8 @@ final class TLSTermination {
         return policy.flatMap { $0.isOwnKeyShared ? $0.ownCertificate : nil }
     }
 
-    /// The certificate for a client that is only told why it is refused. No server gets its login.
+    /// The certificate to present to a client that is only sent an error. It need not match any server,
+    /// because no server gets that client's login.
     var certificateForRefusal: ServerCertificate? {
         policy.flatMap { $0.ownCertificate ?? seen?.certificate }
     }
