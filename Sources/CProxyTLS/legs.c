@@ -1,4 +1,5 @@
-// TLS between buffers: the caller does all reading and writing.
+// This file implements TLS on memory buffers, so the caller does all socket I/O. A "leg" is the proxy's end
+// of one TLS connection, either to a client or to a server.
 #include "library.h"
 
 #include <pthread.h>
@@ -6,8 +7,9 @@
 #include <string.h>
 
 #define MOST_KEYS 8
-// libpq makes room for 8 kB before it reads. The rest of a longer record would stay inside OpenSSL, while a client of
-// the asynchronous calls waits on its socket.
+// The maximum plain-text size of a TLS record that the proxy sends. libpq makes room for only 8 kB before it
+// reads. The rest of a longer record would stay buffered inside the client's OpenSSL, while a client that
+// uses libpq's asynchronous calls would wait for it on the socket.
 #define RECORD_BYTES 8192
 
 struct tls_keys {
@@ -15,7 +17,8 @@ struct tls_keys {
     int count;
 };
 
-// What the call that runs on this thread reads from and writes to. So an idle leg owns no buffer.
+// The input and output buffers of the TLS call that is running on this thread. They belong to the caller, so
+// an idle connection needs no buffers of its own.
 static _Thread_local struct {
     const uint8_t *input;
     size_t left;
@@ -80,7 +83,7 @@ tls_keys *tls_keys_new(void) { return calloc(1, sizeof(tls_keys)); }
 
 void tls_keys_add(tls_keys *keys, const uint8_t *text, size_t bytes) {
     BIO *source = keys->count < MOST_KEYS ? openssl.BIO_new_mem_buf(text, (int)bytes) : NULL;
-    // The empty passphrase keeps OpenSSL from asking at a terminal.
+    // The empty passphrase keeps OpenSSL from prompting on a terminal if the key is encrypted.
     EVP_PKEY *key = source ? openssl.PEM_read_bio_PrivateKey(source, NULL, NULL, "") : NULL;
     if (key) keys->all[keys->count++] = key;
     openssl.BIO_free(source);
@@ -100,7 +103,8 @@ static EVP_PKEY *key_of(const tls_keys *keys, const X509 *certificate) {
     return found;
 }
 
-// Only a complete handshake proves that the server has the certificate's key.
+// Returns the server's certificate, or NULL until the handshake is complete. Only a complete handshake proves
+// that the server has the certificate's private key.
 static X509 *proven_certificate(const SSL *server) {
     return tls_is_established(server) ? openssl.SSL_get0_peer_certificate(server) : NULL;
 }
@@ -121,7 +125,8 @@ tls_leg *tls_connect(void) {
     return leg;
 }
 
-// The client's list has a length byte before each name.
+// The ALPN callback, which selects the protocol "postgresql" if the client offers it. In the client's list,
+// each protocol name is preceded by a length byte.
 static int select_protocol(SSL *leg, const uint8_t **chosen, uint8_t *length, const uint8_t *list, unsigned bytes,
                            void *unused) {
     static const char name[] = "postgresql";
@@ -222,7 +227,7 @@ size_t tls_identity_binding(const tls_identity *identity, uint8_t *binding) {
 enum tls_outcome tls_decrypt(tls_leg *leg, const uint8_t *bytes, size_t count, tls_output *plain, tls_output *answer) {
     call.input = bytes, call.left = count, call.output = answer;
     plain->count = answer->count = 0;
-    // There is room for each whole record, so OpenSSL keeps no plain text back.
+    // The output buffer has room for every complete record, so no decrypted data stays buffered in OpenSSL.
     do {
         int read = openssl.SSL_read(leg, plain->start + plain->count, (int)(TLS_ROOM_BYTES - plain->count));
         if (read <= 0) {

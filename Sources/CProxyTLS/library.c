@@ -1,4 +1,4 @@
-// Loading OpenSSL, and what needs no connection.
+// This file loads OpenSSL at run time, and implements the cryptographic helpers that need no TLS connection.
 #define _GNU_SOURCE
 #include "library.h"
 

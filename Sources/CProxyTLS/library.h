@@ -1,4 +1,5 @@
-// The functions of OpenSSL that the proxy calls, with the types of OpenSSL's own headers.
+// This header declares `openssl`, a table of pointers to the OpenSSL functions that the proxy calls. The
+// table is filled at run time, and the pointers' types come from OpenSSL's own headers.
 #pragma once
 
 #include "CProxyTLS.h"

@@ -1,5 +1,7 @@
-// The process that keeps the TLS connections of a proxy that has executed another program
-// (docs/internals/sessions.md, "Upgrade of the proxy"). It is in C because it is forked from a program with threads.
+// This file implements the relay process, which keeps the proxy's TLS connections open after the proxy has
+// executed a new binary (docs/internals/sessions.md, "Upgrade of the proxy"). The relay translates between
+// each TLS connection and a plain-text socket to the proxy. It is written in C because it is forked from a
+// multithreaded program.
 #define _GNU_SOURCE
 #include "library.h"
 
@@ -16,17 +18,20 @@
 
 #define READ_BYTES (64 * 1024)
 
+// One of the two sockets of a relayed connection.
 struct side {
     int fd;
-    // What waits to be written here. While there is any, the other side is not read.
+    // The bytes that are waiting to be written to this socket. While there are any, the opposite socket is
+    // not read.
     uint8_t *pending;
     size_t count;
     bool has_ended, is_shut;
     uint32_t interest;
 };
 
+// One relayed connection. `outer` carries TLS to the peer, and `inner` carries plain text to the proxy.
 struct link {
-    // NULL once the link is closed.
+    // The connection's TLS state, or NULL once the link is closed.
     tls_leg *leg;
     struct side outer, inner;
 };
@@ -42,7 +47,9 @@ static bool queue(struct side *side, const uint8_t *bytes, size_t count) {
     return true;
 }
 
-// A side that nobody reads any more may still have last words, such as an error of the server.
+// Writes pending bytes to `side`, and shuts down its sending direction once `source` has ended. After a write
+// error the bytes are dropped but the socket stays open, because its peer may still have sent something, such
+// as a server's final error message.
 static void flush(struct side *side, const struct side *source) {
     ssize_t sent = side->count ? send(side->fd, side->pending, side->count, MSG_NOSIGNAL) : 0;
     if (sent < 0 && errno != EAGAIN && errno != EINTR) sent = (ssize_t)side->count, side->is_shut = true;
@@ -59,7 +66,7 @@ static size_t receive(struct side *side, const struct side *sink) {
     return count > 0 ? (size_t)count : 0;
 }
 
-// Returns false when the link is over.
+// Relays the available data in both directions. Returns false if the link has finished or failed.
 static bool serve(struct link *link) {
     struct side *outer = &link->outer, *inner = &link->inner;
     tls_output plain = {plain_room, 0}, cipher = {cipher_room, 0};
@@ -85,19 +92,22 @@ static bool watch(int epoll, struct link *link, struct side *side, const struct 
     return epoll_ctl(epoll, change, side->fd, &(struct epoll_event){.events = wanted, .data.ptr = link}) == 0;
 }
 
-// Returns how many links have ended: 0 or 1.
+// Serves one link, and closes it if it has finished. Returns the number of links that this call closed, which
+// is 0 or 1.
 static size_t tend(int epoll, struct link *link) {
     if (link->leg == NULL) return 0;
     struct side *outer = &link->outer, *inner = &link->inner;
     if (serve(link) && watch(epoll, link, outer, inner) && watch(epoll, link, inner, outer)) return 0;
-    // The proxy may still have a copy of a descriptor, with which it would stay in the set.
+    // Remove the descriptors from the epoll set explicitly. Closing is not enough while the proxy still has a
+    // copy of a descriptor.
     epoll_ctl(epoll, EPOLL_CTL_DEL, outer->fd, NULL), epoll_ctl(epoll, EPOLL_CTL_DEL, inner->fd, NULL);
     close(outer->fd), close(inner->fd), free(outer->pending), free(inner->pending);
     tls_free(link->leg), link->leg = NULL;
     return 1;
 }
 
-// Nothing else of the proxy may stay open: its ports, its lock and its other sessions.
+// Closes every inherited descriptor except those in `legs`. The relay must not keep the proxy's listening
+// ports, its lock or its other sessions open.
 static bool close_others(const tls_relayed *legs, size_t count) {
     size_t limit = (size_t)sysconf(_SC_OPEN_MAX);
     bool *is_ours = calloc(limit, sizeof(bool));
@@ -136,7 +146,7 @@ static int relay(const tls_relayed *legs, size_t count) {
 }
 
 int tls_leave_to_relay(const tls_relayed *legs, size_t count) {
-    // The second fork spares the next program a child to wait for.
+    // Fork twice, so that the relay is not a child of the proxy, and the new binary need not wait for it.
     pid_t between = fork();
     if (between < 0) return errno;
     if (between == 0) {

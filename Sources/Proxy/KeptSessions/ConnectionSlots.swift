@@ -1,10 +1,12 @@
 internal import Platform
 internal import Synchronization
 
-/// Keeps new clients out of the connection slots of sessions that are between two servers
-/// (docs/internals/sessions.md: Connection slots). All workers share it.
+/// Keeps new clients from taking the Postgres connection slots of sessions that the proxy is moving to
+/// another primary (docs/internals/sessions.md: Connection slots). A session is *absent* while it has left
+/// one server and not yet reached the next. All workers share one instance.
 public final class ConnectionSlots: Sendable {
-    /// What one limit on connections applies to: the server, a role or a database.
+    /// The subject of one connection limit: the whole server, a role or a database. It is identified by a
+    /// hash of the name.
     public struct Scope: Hashable, Sendable {
         let value: UInt32
 
@@ -16,7 +18,9 @@ public final class ConnectionSlots: Sendable {
             value = hash.short
         }
 
-        /// No server process has such a cancel key. A proxy finds it while the scope has absent sessions.
+        /// A fake cancel key that stands for this scope, and that no server process can have. Proxies look
+        /// the key up at each other, and a proxy reports it as found while it has absent sessions in the
+        /// scope.
         var key: [UInt8] { [0, 0, 0, 0] + value.bigEndianBytes }
 
         init?(key: [UInt8]) {
@@ -25,7 +29,7 @@ public final class ConnectionSlots: Sendable {
         }
     }
 
-    /// A session is absent for as long as this lives.
+    /// A token that counts one session as absent in its scopes until the token is deallocated.
     final class Absence {
         let scopes: [Scope]
         private let slots: ConnectionSlots
@@ -44,7 +48,8 @@ public final class ConnectionSlots: Sendable {
         }
     }
 
-    /// A new client has one of this proxy's spare slots for as long as this lives.
+    /// A token that assigns one of this proxy's spare connection slots to a new client until the token is
+    /// deallocated.
     final class Loan {
         fileprivate let scopes: [Scope]
         fileprivate let round: Int
@@ -63,10 +68,12 @@ public final class ConnectionSlots: Sendable {
 
     private struct State {
         var round = 0
-        /// This proxy's share of the slots that were free before the move.
+        /// For each scope, what remains of this proxy's share of the connection slots that were free before
+        /// the move.
         var spare: [Scope: Int] = [:]
         var absent: [Scope: Int] = [:]
-        /// When a new client last asked for the absent sessions of a scope, in this move.
+        /// For each scope, the last time during this move at which a new client was waiting for the scope's
+        /// absent sessions to reconnect.
         var wanted: [Scope: Instant] = [:]
     }
 
@@ -78,7 +85,8 @@ public final class ConnectionSlots: Sendable {
         return [Scope(role: role), Scope(database: database ?? role), Scope()]
     }
 
-    /// Postgres has not counted the sessions that are still absent from the move before.
+    /// Sets this proxy's share of the free connection slots for a new move. Sessions that are still absent
+    /// from the previous move are subtracted, because Postgres counted their slots as free.
     func share(_ free: [Scope: Int]) {
         state.withLock { state in
             (state.round, state.spare, state.wanted) = (state.round + 1, free, [:])
@@ -88,7 +96,9 @@ public final class ConnectionSlots: Sendable {
 
     var isRationing: Bool { state.withLock { !$0.spare.isEmpty } }
 
-    /// - Returns: the slot, or else the scope that has none to spare.
+    /// Takes one spare connection slot in each of `scopes`.
+    ///
+    /// - Returns: The token for the slot, or else the first scope that has no spare slot.
     func lend(in scopes: [Scope]) -> (loan: Loan?, full: Scope?) {
         let (round, full) = state.withLock { state -> (Int, Scope?) in
             let full = scopes.first { state.spare[$0] ?? 1 < 1 }
@@ -98,10 +108,12 @@ public final class ConnectionSlots: Sendable {
         return (full == nil ? Loan(of: scopes, in: round, from: self) : nil, full)
     }
 
-    /// No proxy has absent sessions of the scope, and none will, so Postgres decides alone again.
+    /// Stops rationing the slots of `scope`, so that only Postgres' own limit applies again. This is called
+    /// when no proxy has absent sessions in the scope, and no move is about to create any.
     func release(_ scope: Scope) { state.withLock { $0.spare[scope] = nil } }
 
-    /// Whether sessions of the scope are absent. They are then brought back first.
+    /// Returns whether this proxy has absent sessions in `scope`. Also records that a new client is waiting
+    /// for those sessions, so that they reconnect first.
     func awaitAbsent(of scope: Scope) -> Bool {
         state.withLock { state in
             if state.absent[scope] != nil || state.spare[scope] != nil {
@@ -111,7 +123,8 @@ public final class ConnectionSlots: Sendable {
         }
     }
 
-    /// Whether a new client might get a slot that is given up now.
+    /// Whether new clients may be competing for the slots of one of `scopes`, so that a session that
+    /// disconnected now might lose its slot.
     func isContested(_ scopes: [Scope]) -> Bool {
         state.withLock { state in scopes.contains { state.wanted[$0] != nil || state.spare[$0] ?? 1 < 1 } }
     }
@@ -119,14 +132,16 @@ public final class ConnectionSlots: Sendable {
     var wanted: [Scope] { state.withLock { $0.wanted.filter { $0.value.elapsed < Limit.answer }.map(\.key) } }
 }
 
-/// The new clients of one worker that wait until absent sessions have taken their slots again.
+/// The queue of one worker's new clients that must wait until the absent sessions have taken their connection
+/// slots again.
 final class Newcomers {
     private unowned let worker: Worker
     private var waiting: [ConnectionSlots.Scope: (sessions: [UInt64], poll: ProxyPoll)] = [:]
 
     init(worker: Worker) { self.worker = worker }
 
-    /// - Returns: false when the session must wait. It is then taken up again.
+    /// Returns whether the new client `session` may connect to the primary now. If not, the session is
+    /// queued, and its connection is retried when the wait ends.
     func admit(_ session: Session, with startup: [UInt8]) -> Bool {
         let slots = worker.cancelHandler.slots
         guard session.slot == nil, slots.isRationing else { return true }

@@ -1,21 +1,26 @@
 internal import Glibc
 internal import Platform
 
-/// How a statement that the proxy holds is kept from running once its client has cancelled it or gone
-/// (docs/internals/sessions.md: Cancels).
+/// Keeps a statement that the proxy is delaying (*holding*) from ever running if its client cancels it or
+/// disconnects (docs/internals/sessions.md: Cancels).
 extension KeptSession {
-    /// Linux's `POLLRDHUP`.
+    /// The value of Linux's `POLLRDHUP`, the `poll` event that reports that the peer has closed its end of
+    /// the connection.
     private static let peerHasClosed: Int32 = 0x2000
     private static let cancelled =
         Frame("E", [UInt8]("SERROR\0VERROR\0C57014\0Mcanceling statement due to user request\0\0")).bytes
     private static let ready = Frame("Z", [UInt8(ascii: "I")]).bytes
 
-    /// A cancel for what is held would come inside TLS.
+    /// Whether this session has held messages and uses TLS. A cancel request for these messages would also be
+    /// encrypted, so the proxy must first read the new TLS connections that are waiting.
     var needsScreening: Bool { isEncrypted && !unsent.isEmpty }
 
-    /// - Returns: false when the session has a statement at a server, which must get the cancel.
+    /// Handles a cancel request by discarding the client's held statement, if there is one.
+    ///
+    /// - Returns: False if the session's statement is already at a server, which must then receive the cancel
+    ///   request.
     func cancelHeldStatement() -> Bool {
-        // The cancel may have overtaken its statement.
+        // Read from the client first, because the cancel request may have overtaken its statement.
         clientReady(.read)
         let isAtServer = flow.unanswered > 0 || flow.isBatchOpen
         if phase == .preparing || phase == .relaying && isAtServer { return false }
@@ -23,7 +28,9 @@ extension KeptSession {
         return true
     }
 
-    /// Answers as a server does. With more than one batch, the others might run without the first.
+    /// Discards the held messages, and sends the client the error that Postgres sends for a cancelled
+    /// statement. If more than one batch (a Query, or the messages up to a Sync) is held, the session is
+    /// terminated instead, because the later batches might otherwise run without the first.
     private func refuseUnsent() throws(Stop) {
         var (reader, types, offset) = (FrameReader(), [Unicode.Scalar](), 0)
         unsent.withUnsafeBytes { bytes in
@@ -38,9 +45,9 @@ extension KeptSession {
         try answer.lend { bytes throws(Stop) in try send(toClient: bytes) }
     }
 
-    /// Drops what is left of a cancelled batch, up to its Sync.
+    /// Discards the remaining messages of a cancelled batch, up to and including its Sync.
     ///
-    /// - Returns: the bytes behind that.
+    /// - Returns: The bytes that follow the Sync, or all of `bytes` if no batch is being discarded.
     func skipCancelledBatch(in bytes: Bytes) throws(Stop) -> Bytes {
         var offset = 0
         while let piece = cancelledBatch?.next(in: bytes, at: &offset) {
@@ -55,10 +62,12 @@ extension KeptSession {
         return Bytes(rebasing: bytes[offset...])
     }
 
-    /// Comes before the server gets what was held.
+    /// Throws if the client has disconnected. This check runs before held messages are forwarded, so that the
+    /// server does not run a statement that its client has abandoned.
     func requireClient() throws(Stop) {
-        // The close may wait behind bytes that the proxy has no room for. A closed socket answers any message
-        // with a reset, and drops those bytes.
+        // When the proxy's buffer is full, the client's close may be queued behind bytes that the proxy
+        // cannot read. So the proxy sends a harmless ParameterStatus. A closed socket answers any data with a
+        // TCP reset, which discards those bytes and reveals the close.
         if unsent.count >= Limit.statementBytes, !isUnderHold, flow.server.isBetweenMessages,
             let known = transcript.parameters[[UInt8]("server_encoding")]
         {
@@ -67,7 +76,8 @@ extension KeptSession {
         if clientShows(Self.peerHasClosed) { throw .clientLost }
     }
 
-    /// A broken connection shows every event.
+    /// Whether `poll` reports `event` on the client's socket. The result is also true if the connection is
+    /// broken.
     private func clientShows(_ event: Int32) -> Bool {
         var client = pollfd(fd: session.client.fd, events: Int16(event), revents: 0)
         return poll(&client, 1, 0) == 1

@@ -1,33 +1,45 @@
 internal import Platform
 
-/// What a session needs only while it is about to move, or moving.
+/// The state that a session needs only while the proxy prepares or performs its move to another primary.
+///
+/// The session's *image* is the state that must be restored on that primary. A *hold* delays each session's
+/// next transaction during a switchover. A *listener* is a session that has run `LISTEN`.
 final class Move {
-    /// The image, or why there is none. It is void once the client has sent anything.
+    /// The session's image, or the reason why the session cannot move. It is nil until the image has been
+    /// read, and is reset to nil whenever a client message reaches the server, because that message may
+    /// change the state.
     var finding: Result<SessionImage, SessionObstacle>?
-    /// What the last reading found, for counts. It stays while the session goes on.
+    /// Whether the last reading found the session movable. Unlike `finding`, this value survives further
+    /// client messages. It is used for the counts that the proxy reports.
     var prospect: KeptSession.Standing?
-    /// The image is read when the session is idle.
+    /// Whether the proxy should read the session's image as soon as the session is idle.
     var isWanted = false
-    /// The hold does not apply until the next order.
+    /// Whether this session is exempt from the hold until the agent's next order to hold.
     var isExcused = false
+    /// The number of `lastval()` or `currval()` queries that were let through during the current hold.
     var sequenceReads = 0
-    /// A listener has got all notifications of the former primary.
+    /// Whether this listener has received all notifications from the old primary.
     var isFlushed = false
     var reading: ImageReading?
     var collector = FrameCollector()
 
     var giveUpAt = Deadline.never
-    /// The earliest time for the next attempt; 0 before the first.
+    /// The earliest time for the next attempt to connect to a primary. It is zero until an attempt has
+    /// failed.
     var retryAt = Instant.zero
-    /// When the present attempt began.
+    /// The time at which the current attempt to connect to a primary began.
     var triedAt = Instant.zero
-    /// How often a primary had no connection slot.
+    /// The number of times that a primary has refused the session's login, typically for lack of a connection
+    /// slot.
     var refusals = 0
-    /// Keeps new clients out of the session's connection slot.
+    /// Reserves the session's connection slot against new clients while the session has no server. It is nil
+    /// if no slot is reserved.
     var absence: ConnectionSlots.Absence?
-    /// The primary that drains, which takes the session back since an open transaction may wait for it.
+    /// The old primary, if the session is temporarily returning to it during a switchover because an open
+    /// transaction may be waiting for this session. Otherwise it is nil.
     var drainingPrimary: ProxyTarget?
-    /// The primary whose agent has agreed.
+    /// The epoch (the number of the primary's period in office) of the primary whose agent has agreed to take
+    /// the session.
     var epoch: UInt64 = 0
     var verifier: Verifier?
     var login: RepeatedLogin?
@@ -39,14 +51,16 @@ final class Move {
     var isListener: Bool { image?.channels.isEmpty == false }
 }
 
-/// How a session is read, held, and taken from a primary that stops.
+/// The first half of a move: the proxy reads the session's state, holds the session, and detaches it from the
+/// primary that is about to stop.
 extension KeptSession {
     var user: [UInt8] { StartupPacket.user(in: startup) }
     private var database: [UInt8] { StartupPacket.value(of: "database", in: startup) ?? user }
 
     var isUnderHold: Bool { keeper.isHolding && move?.isExcused != true && !isReplication }
 
-    /// What is known to stop a move without asking the server.
+    /// A reason why the session cannot move that the proxy knows without querying the server, or nil if it
+    /// knows none.
     var knownObstacle: SessionObstacle? {
         if isReplication { return .replication }
         if flow.isConfused || transcript.hasUnreadPast { return .unreadable }
@@ -62,7 +76,7 @@ extension KeptSession {
             && !session.toServer.isEnding
     }
 
-    /// - Returns: the state of the move, which begins with this call if there was none.
+    /// Returns the state of the session's move, and creates that state if it does not exist yet.
     @discardableResult
     func moving() -> Move {
         let move = move ?? Move()
@@ -70,7 +84,8 @@ extension KeptSession {
         return move
     }
 
-    /// Takes the steps that the keeper's orders call for.
+    /// Advances the session as far as the `SessionKeeper`'s current orders require: forwards waiting client
+    /// messages, reads the image, holds the session, or closes its idle server connection.
     func followOrders() throws(Stop) {
         if phase == .held, !isUnderHold, flow.server.isBetweenMessages { phase = .relaying }
         if phase == .detached, !unsent.isEmpty {
@@ -100,13 +115,16 @@ extension KeptSession {
             && !worker.cancelHandler.slots.isContested(ConnectionSlots.scopes(of: startup))
     }
 
-    /// Gives up the server before the hold, so that no client waits for that process to exit.
+    /// Closes an idle session's server connection before the hold begins, so that held clients need not wait
+    /// for that server process to exit.
     private func park() throws(Stop) {
         try send(toServer: Frame("X").bytes)
         detach()
     }
 
-    /// `lastval()` must follow its INSERT on the same server, so a client gets a moment to ask.
+    /// Returns whether the hold must be delayed because the client may still call `lastval()` or `currval()`.
+    /// These functions work only on the server that ran the `INSERT`, so the client gets a short time to send
+    /// such a query, and the query is let through.
     private func awaitsSequenceRead(_ move: Move) throws(Stop) -> Bool {
         guard move.finding == nil else { return false }
         if unsent.isEmpty { return BootClock.now() < answeredAt + Limit.sequenceRead }
@@ -134,7 +152,7 @@ extension KeptSession {
         phase = .relaying
     }
 
-    /// Takes what the server says while the proxy speaks with it, and not the client.
+    /// Handles bytes from the server while the proxy, rather than the client, is using the server connection.
     func takeOwnReplies(_ bytes: Bytes) throws(Stop) {
         var offset = 0
         while phase != .relaying, let piece = flow.server.next(in: bytes, at: &offset) {
@@ -167,7 +185,8 @@ extension KeptSession {
         }
     }
 
-    /// Tells the client of the parameters that have changed for good, and not of those that a dialogue has
+    /// Forwards the collected ParameterStatus messages whose values differ from what the client last
+    /// received. The client therefore does not see a parameter that the proxy's own queries changed and
     /// changed back.
     func reportParameters(_ move: Move) throws(Stop) {
         for frame in exchange(&move.parameters, with: []) where transcript.note(parameter: frame) {
@@ -183,7 +202,8 @@ extension KeptSession {
         guard phase == .reading else { throw .obstacle(.unreadable) }
         move.reading?.dialogue.take(frame)
         guard move.reading?.dialogue.isAnswered == true, var reading = move.reading.take() else { return }
-        // A cancel of the client may have hit the last COMMIT.
+        // The last ReadyForQuery must report an idle session. It may not if a cancel request from the client
+        // interrupted the proxy's final `COMMIT`.
         guard frame.body == [UInt8(ascii: "I")] else { throw .obstacle(.unreadable) }
         keeper.log(reading.dialogue)
         try reportParameters(move)
@@ -203,14 +223,16 @@ extension KeptSession {
         }
     }
 
-    /// No session notifies any more. The server sends what it has for a listener before it answers.
+    /// Sends a Sync for a held listener, because the server delivers all pending notifications before it
+    /// answers. This is called when no session can send new notifications any more.
     func flushNotifications() throws(Stop) {
         guard phase == .held, move?.isListener == true else { return }
         phase = .flushing
         try send(toServer: Frame("S").bytes)
     }
 
-    /// The server is gone, or no longer the primary.
+    /// Handles the loss of the server, which has failed or is no longer the primary. Depending on its phase,
+    /// the session either waits for the next primary or is terminated.
     func leaveServer() {
         switch phase {
         case .relaying, .preparing:
@@ -222,7 +244,8 @@ extension KeptSession {
         case .held where move?.isListener == true && move?.isFlushed != true: giveUp(.notifications)
         case .held: detach()
         case .detached, .asking, .connecting, .loggingIn, .restoring:
-            // Two logins that want a role's last slot at one moment are both refused.
+            // If two logins compete for a role's last connection slot at the same moment, Postgres refuses
+            // both. A random delay separates their retries.
             let crowding = Limit.retry * Double.random(in: 0...Double(move?.refusals ?? 0))
             move?.retryAt = BootClock.now() + Limit.retry + crowding
             detach()

@@ -1,9 +1,10 @@
 internal import Platform
 
-/// How a session that has moved gets each prepared statement back when its client first uses it.
+/// Restores each prepared statement of a session that has moved to another server, at the moment when the
+/// client first uses that statement.
 extension KeptSession {
-    /// The client's next message waits. If that is for a statement, and the server has answered all before,
-    /// the proxy has its turn.
+    /// Starts to restore a prepared statement if the client's next unsent message uses one that the server
+    /// does not have yet. The restoration begins only when the server has answered all earlier messages.
     func restoreWantedStatement() throws(Stop) {
         guard let type = unsent.first, !(isUnderHold && transcript.mayBeginTransaction(type)),
             case .statement(let key, let prefix) = unsent.withUnsafeBytes(transcript.use(by:)),
@@ -45,7 +46,9 @@ extension KeptSession {
         }
     }
 
-    /// The server now skips all until a Sync, even a Query.
+    /// Passes the error from a failed restoration to the client. After the error, the server skips all
+    /// messages until a Sync, even a Query. So if the client's waiting message is a Query, the proxy replaces
+    /// it with a Sync.
     private func failBatch(with error: Frame) throws(Stop) {
         if unsent.first == UInt8(ascii: "Q") {
             let length = 1 + Int(UInt32(bigEndianBytes: unsent[1..<5]))

@@ -1,8 +1,11 @@
 internal import Platform
 internal import Synchronization
 
-/// How a detached session goes on at a primary. The client's messages wait until all of it is there.
+/// The second half of a move: a session without a server logs in at a primary, and the proxy restores the
+/// session's saved state (its *image*) there. The client's messages wait until the whole state is restored.
 extension KeptSession {
+    /// Asks the agent of `target` whether that primary has all of this session's commits. If so, connects to
+    /// the primary. If commits may be missing, terminates the session.
     func resume(at target: ProxyTarget) {
         guard let move, let image = move.image else { return giveUp(.unreadable) }
         if let obstacle = knownObstacle { return giveUp(obstacle) }
@@ -19,9 +22,10 @@ extension KeptSession {
         }
     }
 
-    /// The connection is made, and encrypted if the client's is.
+    /// Starts the login at the new server. The connection must already be established, with TLS if the
+    /// client's connection uses TLS.
     ///
-    /// - Parameter sent: how many bytes of the first packet the server has already.
+    /// - Parameter sent: The number of bytes of the startup packet that have already been sent to the server.
     func logIn(after sent: Int = 0) {
         perform { () throws(Stop) in
             guard let move, session.target?.epoch == move.epoch else { throw .serverLost }
@@ -40,9 +44,10 @@ extension KeptSession {
         case "N", "v": break
         case "E" where frame.isFatal:
             keeper.log(refusal: frame)
-            // The server is starting or stopping.
+            // SQLSTATE 57Pxx means that the server is starting or stopping, so the proxy tries again later.
             if frame.field("C").hasPrefix("57P") { throw .serverLost }
-            // A slot may be about to be freed, but nobody waits for this session any more.
+            // After SQLSTATE class 53 (insufficient resources) the proxy retries a few times, because a
+            // connection slot may soon be free. New clients no longer wait for this session, though.
             (move.refusals, move.absence) = (move.refusals + 1, nil)
             let most = move.isListener ? Limit.crowdedListenerLogins : Limit.crowdedLogins
             throw frame.field("C").hasPrefix("53") && move.refusals < most
@@ -73,11 +78,13 @@ extension KeptSession {
         if move.isListener { phase = .listening } else { arrive() }
     }
 
-    /// The session has moved. It is held until the server's current message is whole.
+    /// Completes the move. If the server is in the middle of a message, the session stays held until that
+    /// message is complete.
     func arrive() {
         worker.cancelHandler.keys.note(self, as: move?.serverKey ?? [])
         guard !keeper.isHolding else {
-            // It is back on the primary that drains, and its image still holds.
+            // The session has returned to a primary that is about to stop, so it is held again. Its image is
+            // still valid.
             let image = move?.finding
             (phase, move) = (.held, Move())
             move?.finding = image

@@ -1,52 +1,65 @@
 internal import Platform
 
-/// A followed session whose state the proxy also tracks, so that it can move the session to another primary
-/// (docs/internals/sessions.md). This file decides which bytes are relayed, and which wait for a move.
+/// A client session whose state the proxy tracks, so that it can *move* the session to another primary
+/// without disconnecting the client (docs/internals/sessions.md). This file decides which bytes are relayed,
+/// and which wait for a move.
+///
+/// Before a move, the proxy *holds* the session, which means that it delays the client's next transaction. It
+/// also reads the session's *image*: its settings, prepared statements and `LISTEN` channels. A *listener* is
+/// a session that has such channels.
 final class KeptSession: FollowedSession {
+    /// The step that the session has reached, from normal relaying through the steps of a move.
     enum Phase: Equatable {
         case relaying
-        /// The proxy restores a prepared statement that the client's next message uses.
+        /// The proxy is restoring a prepared statement that the client's next message uses.
         case preparing
-        /// The proxy reads the image from the server.
+        /// The proxy is querying the server for the session's state (its image).
         case reading
-        /// The image is whole, and the client's messages wait.
+        /// The session's image is complete, and the proxy delays the client's messages.
         case held
-        /// A held listener makes sure that it has all notifications.
+        /// The proxy is fetching the last notifications for a held session that has run `LISTEN`.
         case flushing
-        /// The server is gone, or was given up. The session waits for a primary, and then for its turn.
+        /// The session has lost or closed its server connection. It waits for a primary, and then for its
+        /// turn to connect.
         case detached
-        /// The next primary's agent is asked whether the session may go on there.
+        /// The proxy is asking the next primary's agent whether the session may continue on that primary.
         case asking
         case connecting
         case loggingIn
         case restoring
-        /// A restored listener waits for all others.
+        /// The session has restored its `LISTEN` channels, and waits until all other listeners have done the
+        /// same.
         case listening
     }
 
     var phase = Phase.relaying
     var transcript = Transcript()
-    /// The client's first packet.
+    /// The client's startup packet, which the proxy sends again to log in at the next primary.
     let startup: [UInt8]
     let isReplication: Bool
     let isEncrypted: Bool
-    /// What the client has sent and no server has got.
+    /// The bytes that the client has sent and that the proxy has not yet forwarded to a server.
     var unsent: [UInt8] = []
-    /// When the server last answered the client.
+    /// The time at which the proxy last relayed a reply from the server to the client.
     var answeredAt = BootClock.now()
-    /// The state of a move, or of its preparation.
+    /// The state of a move that is being prepared or is in progress, or nil if there is none.
     var move: Move?
     var preparation: StatementRestoration?
-    /// The server was asked for its answers, which the client's next message waits for.
+    /// Whether the proxy has sent the server a Flush, to get the outstanding replies that must arrive before
+    /// the client's next message can be forwarded.
     var hasAskedForFlush = false
-    /// Set while the client has yet to end a batch that the proxy has refused.
+    /// Parses the rest of a batch of messages that the proxy has answered with a cancellation error. It is
+    /// nil unless the proxy is waiting for the Sync that ends this batch.
     var cancelledBatch: FrameReader?
-    /// The cluster's rotations as they were at the login.
+    /// The cluster's counts of secret and password rotations at the time when the client logged in.
     let rotations: Rotations
 
     var keeper: SessionKeeper { session.worker.keeper }
 
-    /// - Parameter record: what the proxy knew of the session before a re-exec; nil for a new session.
+    /// Creates the tracking state for `session`, whose startup packet is `startup`.
+    ///
+    /// - Parameter record: The state that the proxy saved for this session before it re-executed itself, or
+    ///   nil for a new session.
     init(_ session: Session, startup: [UInt8], record: KeptRecord? = nil) {
         self.startup = startup
         isReplication =
@@ -64,10 +77,12 @@ final class KeptSession: FollowedSession {
 
     override var isRelaying: Bool { phase == .relaying }
     override var hasPassedAll: Bool { unsent.isEmpty }
-    /// A client that is held is still read, so that its close is seen.
+    /// Whether the proxy keeps reading from the client. It reads a held client too, up to a limit, so that it
+    /// notices when the client closes the connection.
     override var hasRoomForClient: Bool { unsent.count < Limit.statementBytes }
 
-    /// A client that is slow to read keeps neither the drain nor the proxy's own dialogues waiting.
+    /// Whether the proxy keeps reading from the server, into a limited buffer, although the client has not
+    /// read the earlier results. Otherwise a slow client would delay a switchover or the proxy's own queries.
     override var takesUnreadResults: Bool {
         guard session.toClient.isBlocked, !session.toClient.isEnding else { return false }
         return session.toClient.pending.count < Limit.unreadBytes
@@ -102,7 +117,8 @@ final class KeptSession: FollowedSession {
         if unsent.first == UInt8(ascii: "X") { throw .clientLost }
     }
 
-    /// Sends the client's bytes to the server, as far as no hold stops them.
+    /// Forwards the client's bytes to the server, up to the first message that must wait. The remaining bytes
+    /// are appended to `unsent`.
     private func pass(_ bytes: Bytes, passingOne: Bool = false) throws(Stop) {
         let count = transcript.takeFromClient(bytes, holding: isUnderHold, passingOne: passingOne)
         if transcript.needsLostStatement { throw .obstacle(.statement) }

@@ -1,7 +1,12 @@
 internal import Platform
 
-/// Waits until no proxy finds a key that stands for `UnreadConnections`, or for a scope of `ConnectionSlots`.
-/// It stops when it is released. Used on its worker's thread.
+/// Polls this proxy and the other members' proxies until none of them reports a given condition, or until a
+/// timeout.
+///
+/// The condition is named by a fake cancel key. `UnreadConnections.key` asks for TLS connections that may
+/// carry a cancel request. The key of a `ConnectionSlots.Scope` asks for sessions that are between two
+/// servers. Polling stops when this object is deallocated. The object may be used only on its worker's
+/// thread.
 final class ProxyPoll {
     private unowned let worker: Worker
     private let key: [UInt8]
@@ -11,7 +16,10 @@ final class ProxyPoll {
     private var left: Int
     private var isClear = true
 
-    /// - Parameter done: called once, and never before this returns.
+    /// Starts to poll for `key`.
+    ///
+    /// - Parameter done: Called once, and never before this initializer returns. Its argument is false if a
+    ///   proxy still reported the condition at the timeout.
     init(
         for key: [UInt8], on worker: Worker, every interval: Duration, within time: Duration,
         _ done: @escaping (_ isClear: Bool) -> Void
@@ -23,7 +31,7 @@ final class ProxyPoll {
         worker.loop.at(.zero) { [weak self] in self?.ask(nil) }
     }
 
-    /// - Parameter peer: nil for this proxy.
+    /// Asks the proxy at the address `peer` for the key, or asks this proxy if `peer` is nil.
     private func ask(_ peer: SocketAddress?) {
         guard let peer else { return take(isFound: worker.cancelHandler.finds(key), by: nil) }
         worker.lookUp(key, at: peer, within: Limit.screeningAnswer) { [weak self] in
@@ -42,7 +50,8 @@ final class ProxyPoll {
 }
 
 extension CancelHandler {
-    /// This proxy's answer to a `ProxyPoll`. From any thread.
+    /// Returns this proxy's answer to a `ProxyPoll`: whether the condition that `key` stands for is true
+    /// here. It may be called from any thread.
     func finds(_ key: [UInt8]) -> Bool {
         if key == UnreadConnections.key { return !unread.isEmpty }
         return ConnectionSlots.Scope(key: key).map(slots.awaitAbsent) ?? false

@@ -1,5 +1,6 @@
-/// Two numbers that grow with `secret rotate` and with `password rotate operator`. An operator runs both to
-/// shut somebody out, so a session that is older than both does not move.
+/// Two counters, which increase with the commands `secret rotate` and `password rotate operator`. An operator
+/// runs both commands to lock someone out, so the proxy does not move a session to a new primary if it began
+/// before both rotations.
 public struct Rotations: Hashable, Sendable {
     private let secret: Int
     private let password: Int

@@ -1,52 +1,76 @@
 internal import Platform
 internal import Synchronization
 
-/// Carries out the agents' orders for the kept sessions of one worker, and brings those to the next primary
-/// (docs/internals/sessions.md: A move). Used on the worker's thread only.
+/// Moves the kept sessions of one proxy worker to the next primary, following the orders of the agents
+/// (docs/internals/sessions.md: A move). It may be used only on the worker's thread.
+///
+/// A move has these steps:
+/// - A *survey* reads each session's *image*, which is the state to restore. It may also *park* idle
+///   sessions, which closes their server connections.
+/// - The *hold* delays each session's next transaction. Held sessions may be *excused* (let through) briefly,
+///   because an open transaction may be waiting for one of them.
+/// - The sessions resume on the next primary. *Listeners*, the sessions that have run `LISTEN`, go first.
+///
+/// An *epoch* is the number that identifies one member's period as the primary.
 final class SessionKeeper {
-    /// What the next primary's agent says of a role and a former primary.
+    /// The answer of the next primary's agent to the question whether a role's sessions from a former primary
+    /// may continue.
     struct Admission {
-        /// Where the history leaves the former primary's WAL; nil when it is not known to have that WAL.
+        /// The LSN up to which the next primary's history contains the former primary's WAL. It is nil if the
+        /// next primary is not known to have that WAL.
         let historyEnd: UInt64?
         let verifier: Verifier?
     }
 
+    /// An agent's order that has not been answered yet, with the callback that sends the answer.
     private struct RunningOrder {
         let order: SessionOrder
         let began = BootClock.now()
         let done: @Sendable (SessionTally) -> Void
     }
 
-    /// No session gets to the next primary before all listeners are there.
+    /// The state of the wait for listeners. No other session may connect to the next primary until the
+    /// listeners of all proxies are restored, because a listener could otherwise miss a notification.
     private struct Barrier {
+        /// The number of workers, across all proxies, that have listeners.
         let groups: Int
-        /// Names this worker's listeners, if it has any.
+        /// A random ID for this worker's group of listeners, or nil if the worker has no listeners.
         let own: UInt64?
         let isRestart: Bool
         var target: ProxyTarget?
-        /// How many listeners are still on their way, and since when.
+        /// The number of this worker's listeners that are not restored yet, and the time at which that number
+        /// last fell.
         var missing = (count: Int.max, since: Instant.zero)
         var isAsked = false
     }
 
     private unowned let worker: Worker
     private lazy var newcomers = Newcomers(worker: worker)
-    /// By database. They are read anew for each survey.
+    /// The analysis of each database's stored code, keyed by database name. Each survey reads the code again.
     var catalogs: [[UInt8]: DatabaseCode] = [:]
-    /// Forgets what a survey has read if no switchover follows.
+    /// The timer that discards the results of a survey if no switchover follows, or nil if that timer is not
+    /// running.
     private var expiry: TimerID?
-    /// The sessions of an application have the same statements, which are kept once.
+    /// The distinct texts of prepared statements. Sessions of one application prepare the same statements, so
+    /// they share one copy of each text.
     private var texts: Set<[UInt8]> = []
-    /// The primary whose idle sessions give up their servers, and come back only for their clients.
+    /// The epoch of the primary whose idle sessions are being parked, or nil if there is no parking. A parked
+    /// session has no server connection, and reconnects when its client sends a message.
     private var parkingEpoch: UInt64?
-    /// The primary that is about to stop, when that was last said, and whether its route has said so too.
+    /// The current hold, or nil if there is none. `epoch` identifies the primary that is about to stop, and
+    /// `at` is the time of the last order to hold. `isClosed` says whether the route to that primary has also
+    /// been closed to new sessions.
     private var hold: (epoch: UInt64, at: Instant, isClosed: Bool)?
-    /// What was taken from servers under this hold for clients that do not read.
+    /// The number of bytes that the proxy has read from servers during this hold for clients that are not
+    /// reading their results.
     var unreadBytes = 0
-    /// Idle sessions stay away until then.
+    /// The time before which idle sessions do not reconnect, so that the sessions with waiting clients reach
+    /// the new primary first.
     private var calmAt = Instant.zero
     private var barrier: Barrier?
-    /// While this is set, no held statement of a TLS session goes to a server.
+    /// The running search for cancel requests among the waiting TLS connections of all proxies, or nil if
+    /// there is none. During the search, no held statement of a TLS session is sent to a server, because its
+    /// client may have cancelled it.
     private(set) var screening: ProxyPoll?
     private var isExcusing = false
     private var orders: [RunningOrder] = []
@@ -60,7 +84,8 @@ final class SessionKeeper {
     var isAtRest: Bool { hold == nil && barrier == nil && orders.isEmpty }
     var isParking: Bool { parkingEpoch != nil }
     var isBetweenMoves: Bool { hold == nil && expiry == nil }
-    /// When a session whose client begins to wait now is given up.
+    /// The time at which the proxy terminates a session whose client starts to wait now, unless a primary has
+    /// taken the session by then.
     private var nextDeadline: Deadline { BootClock.now() + max(worker.options.holdTime, Limit.shortestMove) }
     private var route: ProxyRoute? { worker.newestRoute }
     private var kept: [KeptSession] { worker.sessions.values.compactMap(\.kept) }
@@ -71,12 +96,14 @@ final class SessionKeeper {
 
     func keeps(_ session: Session) -> Bool { isOn && session.arrival == nil && !session.isPooled }
 
-    /// Whether a new client may take a connection slot now. If not, it is taken up again later.
+    /// Returns whether a new client may take a connection slot now. If not, the client's connection is
+    /// retried later.
     func admits(_ session: Session, with startup: [UInt8]) -> Bool {
         !keeps(session) || newcomers.admit(session, with: startup)
     }
 
-    /// Whether the session must not connect now, although there is a route.
+    /// Whether `session` must not connect yet although a route to a primary exists, either because of a hold
+    /// or because listeners must connect first.
     func bars(_ session: Session) -> Bool {
         hold != nil || barrier != nil && session.kept?.move?.isListener != true
     }
@@ -87,15 +114,17 @@ final class SessionKeeper {
 
     // MARK: Cancels
 
-    /// The other proxies that may keep sessions.
+    /// The addresses of the other members' proxies, or an empty array if the cluster does not keep sessions.
     var peerProxies: [SocketAddress] { route?.keepsSessions == true ? route?.peerProxies ?? [] : [] }
 
-    /// While held sessions are excused, the primary that drains takes the connections that may be cancels.
+    /// The primary that is about to stop, while its held sessions are excused, and otherwise nil. During that
+    /// time, waiting connections that may carry a cancel request are sent to this primary.
     var excusingPrimary: ProxyTarget? {
         isExcusing && worker.directive.target?.epoch == hold?.epoch ? worker.directive.target : nil
     }
 
-    /// Whether a client that must wait has asked for TLS that this proxy will end.
+    /// Whether the waiting connection `session` may carry an encrypted cancel request that this proxy can
+    /// read. That is so if the client has asked for TLS and this proxy will terminate the TLS.
     func mayFindCancel(in session: Session) -> Bool {
         worker.purpose == .writes && route?.keepsSessions == true && session.wantsTLS
             && worker.tls.mayTerminate(session, for: nil)
@@ -136,7 +165,8 @@ final class SessionKeeper {
         case .survey: if hold == nil { beginSurvey() }
         case .park:
             guard hold == nil else { break }
-            // A repeated order goes on where the last has ended.
+            // Only the first order of a move has `slots`. A repeated order continues the survey instead of
+            // restarting it.
             if order.slots == nil { expireImages() } else { beginSurvey() }
             parkingEpoch = order.epoch
         case .hold:
@@ -178,7 +208,8 @@ final class SessionKeeper {
         if let timer = expiry.take() { worker.loop.cancel(timer) }
         (parkingEpoch, unreadBytes) = (nil, 0)
         for session in kept {
-            // The survey may have run into a lock or a cancel.
+            // Forget a failed reading, so that the image is read again. The failure may have been caused by a
+            // lock or a cancel request during the survey.
             if case .failure = session.move?.finding { session.move?.finding = nil }
             session.move?.sequenceReads = 0
         }
@@ -190,17 +221,21 @@ final class SessionKeeper {
         for session in kept where session.phase == .relaying { session.move = nil }
     }
 
-    /// The worker has a new directive.
+    /// Handles a new directive, which is the local agent's instruction where to route sessions. Ends the hold
+    /// once a primary accepts new sessions.
     func follow(_ directive: ProxyDirective) {
         guard let open = directive.target(forNewSessionsAt: BootClock.now()) else {
             hold?.isClosed = true
             return
         }
-        // The switchover has become a failover.
+        // Stop parking if another primary has appeared, which means that the switchover has turned into a
+        // failover.
         if open.epoch != parkingEpoch { parkingEpoch = nil }
         guard !isAtRest || timer != nil else { return }
         if let hold {
-            // An order may overtake the route that announces the drain.
+            // The order to hold may arrive before the directive that closes the old primary's route. So a
+            // route to the same primary ends the hold only if the route was closed in between, or if the
+            // order is no longer recent.
             guard open.epoch != hold.epoch || hold.isClosed || BootClock.now() > hold.at + Limit.answer else {
                 return
             }
@@ -211,7 +246,7 @@ final class SessionKeeper {
         step()
     }
 
-    // MARK: The work
+    // MARK: Surveying and resuming sessions
 
     func wake(after pause: Duration = Limit.keeperStep) {
         let time = Deadline.after(pause)
@@ -237,7 +272,8 @@ final class SessionKeeper {
         }
     }
 
-    /// Reads a few idle sessions at a time, so that busy ones are not slowed down.
+    /// Marks the sessions whose images should be read next. Only a few idle sessions are read at a time, so
+    /// that the survey does not slow down the busy sessions.
     private func survey() {
         let unread = kept.filter { $0.isUnsurveyed }
         var room = Limit.readings - unread.count { $0.phase == .reading }
@@ -269,8 +305,9 @@ final class SessionKeeper {
         }
     }
 
-    /// Sessions that somebody waits for go at once. The others follow a few at a time, and none waits long
-    /// for another.
+    /// Starts to reconnect detached sessions, and terminates those that have waited too long. Listeners and
+    /// sessions with a waiting client reconnect at once. The others follow a few at a time, and a slow
+    /// session delays the next one only briefly.
     private func resume(_ underWay: [KeptSession]) {
         let now = BootClock.now()
         let target = hold == nil ? worker.directive.target(forNewSessionsAt: now) : nil
@@ -323,7 +360,9 @@ final class SessionKeeper {
         }
     }
 
-    /// Asks once for all sessions that want the same meanwhile. The answer is nil when none came.
+    /// Asks the agent of the primary with `epoch` whether sessions of `role` from the earlier epoch `since`
+    /// may continue. Concurrent calls with the same arguments share one request. `done` receives nil if the
+    /// agent does not answer.
     func ask(role: [UInt8], since: UInt64, at epoch: UInt64, _ done: @escaping (Admission?) -> Void) {
         let question = ProxyQuestion(epoch: epoch, .admission(role: role.hexadecimal, since: since))
         questions[question, default: []].append(done)
@@ -359,7 +398,7 @@ final class SessionKeeper {
 }
 
 extension KeptSession {
-    /// It has left its server and not arrived at the next.
+    /// Whether the session has left its old server and has not finished moving to the next one.
     fileprivate var isUnderWay: Bool {
         switch phase {
         case .relaying, .preparing, .reading, .held, .flushing: false

@@ -1,6 +1,7 @@
 internal import Platform
 
-/// Why a session ends at a planned change of the primary. Programs rely on the raw values.
+/// The reason why the proxy terminates a session at a planned change of the primary, instead of moving it to
+/// the new primary. Other programs rely on the raw values.
 public enum SessionObstacle: String, Error, CaseIterable, Sendable {
     case passedThrough = "passed_through"
     case login
@@ -24,7 +25,7 @@ public enum SessionObstacle: String, Error, CaseIterable, Sendable {
     case cancelled
     case rotated
 
-    /// Completes "the session can't move:".
+    /// A description for users, worded to follow "the session can't move:".
     public var reason: String {
         switch self {
         case .passedThrough: "the proxy only relays this session and does not track its state"
@@ -55,7 +56,8 @@ public enum SessionObstacle: String, Error, CaseIterable, Sendable {
         }
     }
 
-    /// "2 sessions, each because it has temporary objects; 1 session, because …"
+    /// Formats `counts` for users, for example "2 sessions, each because it has temporary objects; 1 session,
+    /// because …".
     public static func listed(_ counts: [SessionObstacle: some BinaryInteger]) -> String {
         allCases.compactMap { obstacle -> String? in
             guard let count = counts[obstacle] else { return nil }
@@ -76,34 +78,45 @@ extension Refusal {
     }
 }
 
-/// What the primary's agent has every proxy do with its kept sessions. The answer is a `SessionTally`.
+/// A command from the primary's agent to every proxy, which drives one step of moving the client sessions to
+/// the next primary. Each proxy answers with a `SessionTally`.
+///
+/// A *kept* session is one that the proxy can move. A *listener* is a session that has run `LISTEN`.
 public struct SessionOrder: Equatable, Sendable {
     public enum Step: Equatable, Sendable {
-        /// Read the sessions' images while their clients go on.
+        /// The proxy reads the state of each session while the clients keep working.
         case survey
-        /// The same, and give up the servers of idle sessions. It may be repeated until none is left.
+        /// The proxy reads the sessions' state as in `survey`, and also closes the server connections of idle
+        /// sessions. The agent may repeat this step until no idle session is left.
         case park
-        /// Hold each session before its next transaction.
+        /// The proxy pauses each session before its next transaction.
         case hold
-        /// Let the held sessions go on until the next `hold`: an open transaction may wait for one of them.
+        /// The proxy lets the paused sessions continue until the next `hold`, because an open transaction may
+        /// be waiting for one of them.
         case excuse
-        /// The drain is over. So many workers of all proxies have listeners. In a restart the next primary is
-        /// this one.
+        /// The wait for open transactions is over. `groups` is the number of workers, across all proxies,
+        /// that have listeners. `isRestart` is true if the same member will be the primary again after a
+        /// restart.
         case seal(groups: Int, isRestart: Bool)
     }
 
-    /// The last statement of a listener that is read. The drain must spare its server process.
+    /// The last statement that the proxy runs when it reads a listener's state. The agent recognizes the
+    /// listener by this statement, and must not terminate its server process when it drains the primary.
     public static let listenerMark = "select 'matriarch keeps this listener'"
 
-    /// Of the primary that gives the order.
+    /// The epoch (the number of the period in office) of the primary that gives this order.
     public let epoch: UInt64
     public let step: Step
-    /// The answer comes after this time at the latest.
+    /// The longest time that the proxy may take to answer.
     public let timeout: Duration
-    /// With the first order of a move: how many new clients this proxy may let in while sessions are absent.
+    /// For each connection limit, how many new clients this proxy may admit while moving sessions have no
+    /// server. It is nil except in the first order of a move.
     public private(set) var slots: [ConnectionSlots.Scope: Int]?
 
-    /// - Parameter slots: only the scarcest are kept.
+    /// Creates an order, with the timeout and the slot counts clamped to their limits.
+    ///
+    /// - Parameter slots: The spare connection slots for each limit. Only the `Limit.connectionLimits`
+    ///   entries with the fewest slots are kept.
     public init(epoch: UInt64, _ step: Step, timeout: Duration, slots: [ConnectionSlots.Scope: Int]? = nil) {
         (self.epoch, self.step, self.timeout) = (epoch, step, timeout.clamped(to: .zero...Limit.imageAge))
         self.slots = slots.map { all in
@@ -133,7 +146,8 @@ public struct SessionOrder: Equatable, Sendable {
         self.init(epoch: epoch, step, timeout: timeout, slots: slots.map { Dictionary($0) { $1 } })
     }
 
-    /// A proxy of release 0.4 takes `park` for a survey.
+    /// The order as text for the proxy's control socket. `park` is encoded as a survey with an extra field,
+    /// so a proxy of release 0.4 treats it as a plain survey.
     public var text: String {
         var text = "step=\(step.word) epoch=\(epoch) timeout=\(timeout.nanoseconds)"
         if step == .park { text += " park=1" }
@@ -158,15 +172,15 @@ extension SessionOrder.Step {
     }
 }
 
-/// Counts of the sessions with the primary.
+/// The numbers of sessions on the primary that can move, are busy, or cannot move.
 public struct SessionTally: Equatable, Sendable {
     public var movable = 0
-    /// In a transaction, or logging in.
+    /// The number of sessions that are in a transaction or are logging in.
     public var busy = 0
     public var unmovable: [SessionObstacle: Int] = [:]
-    /// The number of workers that hold a session that listens.
+    /// The number of proxy workers that have paused at least one session that has run `LISTEN`.
     public var groups = 0
-    /// Of a survey: the idle sessions that it has not got to.
+    /// In the answer to a survey, the number of idle sessions whose state has not been read yet.
     public var unread = 0
 
     public init() {}
@@ -195,7 +209,7 @@ public struct SessionTally: Equatable, Sendable {
     }
 }
 
-/// Between agents a tally is its text.
+/// Agents exchange a tally as a single string, in the format of `text`.
 extension SessionTally: Codable {
     public init(from decoder: any Decoder) throws {
         guard let tally = SessionTally(try String(from: decoder)) else {
@@ -228,13 +242,15 @@ extension SessionTally {
 }
 
 extension KeptSession {
+    /// Whether a session can move to the next primary, is still busy, or cannot move.
     enum Standing: Equatable {
         case movable
         case busy
         case unmovable(SessionObstacle)
     }
 
-    /// Under a hold; nil for a client that does not get on with its login.
+    /// The session's status while the proxy is pausing sessions for a move. It is nil if the client's login
+    /// has stalled, so that the move does not wait for this client.
     var standing: Standing? {
         switch phase {
         case .held, .flushing, .detached, .asking: return .movable
@@ -246,7 +262,8 @@ extension KeptSession {
         }
     }
 
-    /// By the last survey.
+    /// The session's status according to the last survey. It is nil if the client has not logged in, or if
+    /// the survey did not include the session.
     fileprivate var prospect: Standing? {
         guard flow.isLoggedIn else { return nil }
         if let obstacle = knownObstacle { return .unmovable(obstacle) }
@@ -255,13 +272,15 @@ extension KeptSession {
 }
 
 extension Session {
-    /// A client of this proxy whose session is not kept. The readiness check never logs in, and is none.
+    /// Whether this is a session of a direct client that the proxy relays but cannot move. A connection of
+    /// the readiness check does not count, because it never logs in.
     var isUnkept: Bool {
         kept == nil && arrival == nil && stage == .relaying && !packet.isCancel
             && gate?.tls.isAnswered != false
     }
 
-    /// A client on its way to the primary, which will be kept.
+    /// Whether this is a direct client that is still connecting to the primary, and whose session the proxy
+    /// will then keep.
     fileprivate var isOpening: Bool {
         guard arrival == nil, !packet.isCancel else { return false }
         return [.connecting, .introducing, .negotiating, .handshaking, .greeting].contains(stage)

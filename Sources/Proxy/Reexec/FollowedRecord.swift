@@ -2,15 +2,18 @@ internal import CProxyTLS
 internal import Glibc
 internal import Platform
 
-/// What the next program needs to continue following a session. A program that does not know these fields
-/// relays the session without reading it.
+/// The saved state of a `FollowedSession`, a session whose protocol messages the proxy reads. The proxy hands
+/// this record to its new binary during an upgrade. A binary that does not know these fields relays the
+/// session without reading it.
 ///
-/// `@unchecked Sendable`: the thread that made it has let go of it.
+/// The type is `@unchecked Sendable` because the thread that creates a record stops using the objects in it.
 struct FollowedRecord: Equatable, @unchecked Sendable {
     var flow = MessageFlow()
-    /// The address that the server sees, which the session can't look up once a relay has the connection.
+    /// The client address that Postgres sees for this session. It is saved because the session cannot look it
+    /// up once the TLS relay process owns the server connection.
     var seenAs: SocketAddress?
-    /// These are nil once a relay has them.
+    /// The TLS state of the client connection. Like `serverTLS`, it is nil if the connection has no TLS, or
+    /// once the TLS relay process has taken it over.
     var clientTLS: TLSLeg?
     var serverTLS: TLSLeg?
     var kept: KeptRecord?
@@ -74,9 +77,10 @@ struct FollowedRecord: Equatable, @unchecked Sendable {
 }
 
 extension UpgradeState {
-    /// Leaves the TLS of followed sessions to a relay, and gives the sessions its plain sockets instead.
+    /// Hands the sessions' TLS connections to a forked relay process, because OpenSSL's state cannot survive
+    /// an exec. Each session gets a plain-text socket to the relay in place of each TLS connection.
     ///
-    /// - Throws: and then nothing has changed.
+    /// - Throws: An error if the sockets or the process cannot be created. The sessions are then unchanged.
     mutating func leaveTLSToRelay() throws(SystemError) {
         var (legs, own, next): ([tls_relayed], [Int32], _) = ([], [], sessions)
         var isLeft = false

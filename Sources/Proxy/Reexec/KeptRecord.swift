@@ -1,6 +1,7 @@
 internal import Platform
 
-/// What the next program needs, beyond the `FollowedRecord`, to continue keeping a session.
+/// The saved state of a `KeptSession`, a session that the proxy can move to another primary. The proxy hands
+/// this record to its new binary during an upgrade, in addition to the session's `FollowedRecord`.
 struct KeptRecord {
     var transcript = Transcript()
     var startup: [UInt8] = []
@@ -29,7 +30,7 @@ struct KeptRecord {
             items.sorted { $0.lexicographicallyPrecedes($1) }.map { payload.load($0) }.joined(separator: ",")
         }
         let calls = transcript.namingStatements.flatMap { name, calls in calls.map { (name, $0) } }
-        // Release 0.4 reads this list instead of the calls.
+        // The `naming` list is written for release 0.4, which reads it instead of the `calls` list.
         let naming = calls.compactMap { name, call -> [UInt8]? in
             guard case .parameter(let number) = call.name.parts.first else { return nil }
             return UInt32(clamping: number).bigEndianBytes + name
@@ -100,7 +101,9 @@ struct KeptRecord {
 }
 
 extension SQLValue {
-    /// Words that are `'` and a text, the number of a parameter, or `?`. No setting's name has a space.
+    /// The serialized form of this value, with one space-separated word for each part. A word is `'` followed
+    /// by a known text, or the number of a parameter, or `?` for an unknown part. A text with a space is
+    /// written as unknown, which loses nothing because no setting's name contains a space.
     fileprivate var bytes: [UInt8] {
         parts.flatMap { part -> [UInt8] in
             switch part {

@@ -1,15 +1,16 @@
 internal import Glibc
 internal import Platform
 
-/// Re-executes the proxy as the program that has replaced it on disk, without closing a session.
+/// Upgrades the running proxy by executing the binary that has replaced it on disk, without closing any
+/// client session.
 final class Reexec {
-    /// This argument asks the next program which format of `UpgradeState` it reads.
+    /// The command-line argument that makes a proxy binary print which format of `UpgradeState` it can read.
     static let question = "--legacy-format"
 
     private unowned let server: ProxyServer
     private let loop: EventLoop
     private let checker: WorkerThread
-    /// This is set while a re-exec is being tried.
+    /// The deadline of the current attempt to re-execute, or nil if no attempt is in progress.
     private var giveUpAt: Deadline?
 
     init(of server: ProxyServer, on loop: EventLoop) throws {
@@ -23,7 +24,8 @@ final class Reexec {
             return Log.warning("the proxy can't find its own binary, so it was not upgraded")
         }
         giveUpAt = BootClock.now() + Limit.reexec
-        // A hung disk must not keep directives and clients waiting.
+        // Run the new binary's format check on another thread, so that a hung disk cannot block the event
+        // loop that serves the agent and the clients.
         let wasTaken: Void? = try? checker.submit({ Self.understandsUs(program) }) { [self] isSo in
             if isSo { return attempt(program) }
             Log.warning(
@@ -41,8 +43,8 @@ final class Reexec {
         return answer?.exit == .status(0) && answer?.output == "\(UpgradeState.format)\n"
     }
 
-    /// Tries the re-exec, and retries a little later while some session cannot be handed over, such as after
-    /// a cancel.
+    /// Tries to execute `program`. If a session cannot be handed over at the moment, for example just after a
+    /// cancel request, the attempt is repeated a little later.
     private func attempt(_ program: String) {
         server.pack { [self] upgradeState in
             if var upgradeState {

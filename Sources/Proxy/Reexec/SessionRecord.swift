@@ -1,12 +1,15 @@
 internal import Platform
 
-/// What another worker, or the next program, needs to resume a session.
+/// The saved state of one client session. Another worker thread, or the proxy's new binary after an upgrade,
+/// resumes the session from this record.
 struct SessionRecord: Equatable, Sendable {
-    /// The server side of a session. All bytes between the two sides are passed on or kept here.
+    /// The session's server connection, together with the buffered bytes that have not yet been delivered in
+    /// either direction.
     struct Server: Equatable, Sendable {
         var fd: Int32
         var target: ProxyTarget
-        /// The address that is really connected, which may be a pooler's or another proxy's.
+        /// The address to which the socket is connected. It may belong to a connection pooler or another
+        /// proxy instead of Postgres.
         var serverAddress: SocketAddress
         var toServer = Pipe()
         var toClient = Pipe()
@@ -14,10 +17,11 @@ struct SessionRecord: Equatable, Sendable {
     }
 
     var client: Int32
-    /// Nil in a record of release 0.2, whose clients all came directly.
+    /// The client's address. It is nil in a record from release 0.2, in which all clients connected directly.
     var peer: SocketAddress?
     var arrival: Arrival?
-    /// What the client has said and nobody has answered.
+    /// The bytes that the client has sent and that have not been answered yet. They are saved only for a
+    /// session without a server.
     var received: [UInt8] = []
     var holdUntil: Deadline?
     var server: Server?
@@ -106,12 +110,13 @@ struct SessionRecord: Equatable, Sendable {
 }
 
 extension Session {
-    /// This is false while the session is in a state that a record cannot describe, which is over within
-    /// seconds.
+    /// Whether the session can be saved as a `SessionRecord` now. The states that a record cannot describe
+    /// last only a few seconds.
     var canBePacked: Bool {
         if let followed {
             let flow = followed.flow
-            // A record does not have the beginning of a notice, or say that a warning has come.
+            // A record can store neither a partly received notice, nor the fact that Postgres has warned of a
+            // cancelled wait for replication.
             guard followed.isRelaying, followed.hasPassedAll, followed.withheld == nil,
                 followed.rebinding == nil, flow.server.unfinished != "N", !flow.commits.hasCancelledWait
             else { return false }
@@ -119,7 +124,8 @@ extension Session {
         if let kept, !kept.flow.isLoggedIn || kept.transcript.isCollecting || kept.cancelledBatch != nil {
             return false
         }
-        // A record would have the request for TLS answered twice.
+        // A session that is still setting up TLS would restart from its record, so the client's request for
+        // TLS would be answered twice.
         if passesTLS || isDirectTLS || clientTLS != nil, stage != .relaying { return false }
         return switch stage {
         case .startup, .waiting, .introducing, .negotiating, .handshaking: true
@@ -130,8 +136,9 @@ extension Session {
         }
     }
 
-    /// Lets go of both sides without closing them. A session without a server begins again with what the
-    /// client has sent.
+    /// Saves the session as a record, and detaches it from this worker without closing its established
+    /// connections. If the session is not yet relaying, its server connection is dropped, and it later
+    /// restarts from the bytes that the client has sent.
     func pack() -> SessionRecord {
         var record = SessionRecord(client: client.fd)
         (record.holdUntil, record.peer, record.arrival) = (holdUntil, peer, arrival)
@@ -153,7 +160,7 @@ extension Session {
         return record
     }
 
-    /// Resumes a session from its record.
+    /// Resumes this session from `record`, which `pack` created.
     func goOn(_ record: SessionRecord) {
         arrival = record.arrival
         guard let packed = record.server else {
@@ -168,7 +175,8 @@ extension Session {
         stage = .relaying
         guard let record = record.followed else { return relayServer([]) }
         followed = record.resume(in: self)
-        // The end of a stream may have waited behind bytes that a relay has now.
+        // Flush both directions now. A pending end of stream may have been waiting behind bytes that the TLS
+        // relay process has taken over during the upgrade.
         followed?.clientReady(.write)
         followed?.serverReady(.write)
     }

@@ -1,9 +1,10 @@
 internal import Platform
 
-// A session's prepared statements as bytes, for a `KeptRecord`.
+// This file serializes a session's prepared statements for a `KeptRecord`, which the proxy hands to its new
+// binary during an upgrade.
 
 extension [UInt8] {
-    /// Each part behind its length.
+    /// Concatenates `parts`, and prefixes each part with its length as a 32-bit big-endian number.
     init(packing parts: [[UInt8]]) { self = parts.flatMap { UInt32($0.count).bigEndianBytes + $0 } }
 
     var unpacked: [[UInt8]] {
@@ -28,7 +29,8 @@ extension StatementShape {
 }
 
 extension PreparedStatements {
-    /// For each record its key, its shape and its dialect.
+    /// The serialized form of `records`. Each record takes 18 bytes: the hash of the statement's name, the
+    /// hashes of its types, and its index in `dialects`.
     var recordBytes: [UInt8] {
         get {
             records.sorted { $0.key.value < $1.key.value }.flatMap { key, record -> [UInt8] in

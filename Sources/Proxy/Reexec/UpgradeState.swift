@@ -1,14 +1,17 @@
 internal import Glibc
 internal import Platform
 
-/// What a proxy hands to the next program at a re-exec: its open descriptors and what each one is. The format
-/// has one line for each thing, followed by the bytes in transit.
+/// The state that the proxy hands to its new binary when it re-executes itself: its open file descriptors,
+/// and what each of them is for. The serialized form has one line of text for each item, followed by a binary
+/// part with the buffered bytes.
 struct UpgradeState {
-    /// This is raised when an older program could not read what this one writes.
+    /// The version of the serialized format. It must be increased when an older binary could not read what
+    /// this one writes.
     static let format = 1
     private static let title = "matriarch-proxy \(format)"
 
-    /// The control socket, the agent's connection to it and all that it has said.
+    /// The listening control socket, the agent's connection to that socket, and the routing instructions that
+    /// the agent has sent.
     struct Control: Equatable {
         var listener: Int32 = -1
         var agent: Int32?
@@ -33,7 +36,7 @@ struct UpgradeState {
 
     // MARK: As bytes
 
-    /// The binary part, to which the lines refer by byte ranges.
+    /// The binary part of the serialized state. The text lines refer to its contents by byte ranges.
     struct Payload {
         var bytes: [UInt8] = []
 
@@ -125,14 +128,16 @@ struct UpgradeState {
         control.book.note(epoch: fields.number("epoch") ?? 0, clusterID: fields["cluster_id"])
     }
 
-    // MARK: From one program to the next
+    // MARK: Handing the state to the new binary
 
-    /// This variable names the descriptor of a file in memory, which goes when it is closed.
+    /// The environment variable that holds the descriptor of the in-memory file with the serialized state.
+    /// The file disappears when it is closed.
     private static let variable = "MATRIARCH_PROXY_LEGACY"
 
-    /// Executes `program`, which finds all descriptors and this state.
+    /// Replaces this process with `program`, which inherits all the descriptors and this state.
     ///
-    /// - Returns: why the exec failed; then this state can be unpacked.
+    /// - Returns: The error, because the function returns only if it fails. The caller can then resume its
+    ///   sessions from this state.
     mutating func hand(to program: String) -> SystemError {
         let file: Int32
         do throws(SystemError) {
@@ -150,9 +155,11 @@ struct UpgradeState {
         return error
     }
 
-    /// Reads what the program before a re-exec left to this process; nil when there was none.
+    /// Reads the state that the previous binary left for this process. Returns nil if the process was not
+    /// started by a re-exec.
     ///
-    /// - Throws: when it can't be read. Then this process must end, so that no client is left hanging.
+    /// - Throws: An error if the state cannot be read. The process must then exit, so that the inherited
+    ///   connections close and no client is left hanging.
     static func claim() throws -> UpgradeState? {
         guard let file = getenv(variable).flatMap({ Int32(String(cString: $0)) }) else { return nil }
         unsetenv(variable)
@@ -166,10 +173,10 @@ struct UpgradeState {
     private func closeOnExec() { for fd in descriptors { _ = fcntl(fd, F_SETFD, FD_CLOEXEC) } }
 }
 
-/// Where clients come in.
+/// A listening endpoint on which the proxy accepts clients: one of its TCP ports, or its Unix socket.
 enum Entrance: Hashable, CustomStringConvertible {
     case port(ProxyPurpose)
-    /// The unix socket, which is for writes and bypasses the pooler if there is one.
+    /// The Unix socket, which always leads to the primary and bypasses the connection pooler if there is one.
     case socket
 
     var purpose: ProxyPurpose { if case .port(let purpose) = self { purpose } else { .writes } }

@@ -1,13 +1,19 @@
 internal import Platform
 
-/// One round trip of the proxy's own with a session's server. It uses a named statement, so the client's
-/// unnamed one stays. The first column of each row says what the row is.
+/// A set of queries that the proxy itself runs on a client session's server connection in one round trip,
+/// together with their results.
+///
+/// The queries use a named prepared statement, so that the client's unnamed statement is preserved. Each
+/// result row has three columns: the kind of the row, a name and a value. A *batch* is the messages up to a
+/// Sync.
 struct Dialogue {
     static let statementName = "matriarch proxy"
     private static let name = [UInt8](statementName)
 
+    /// An error that the server reported for one batch.
     struct Failure {
-        /// What a failure of the batch means for the session; nil when that depends on the error.
+        /// The reason why the session cannot move after this error, or nil if the caller decides that from
+        /// the SQLSTATE.
         let obstacle: SessionObstacle?
         let state: String
         let message: String
@@ -21,7 +27,8 @@ struct Dialogue {
     private var answerBytes = 0
     private var rows: [[[UInt8]?]] = []
     private(set) var failures: [Failure] = []
-    /// Until then a ReadyForQuery answers a Sync of the client.
+    /// Whether the server has begun to answer these queries. A ReadyForQuery that arrives before then answers
+    /// an earlier Sync from the client.
     private(set) var hasBegun = false
 
     // MARK: The request
@@ -39,14 +46,15 @@ struct Dialogue {
 
     mutating func send(_ frame: Frame) { request += frame.bytes }
 
-    /// Ends a batch. An error skips the rest of its own batch only.
+    /// Ends the current batch with a Sync. After an error, the server skips only the rest of the batch that
+    /// failed. `obstacle` is what an error in this batch means for the session.
     mutating func sync(failingAs obstacle: SessionObstacle?) {
         send(Frame("S"))
         batches.append(obstacle)
         prepared = nil
     }
 
-    /// Runs statements in a transaction that can write nothing.
+    /// Adds the statements from `body` to the request, inside a read-only transaction.
     mutating func transaction(failingAs obstacle: SessionObstacle, _ body: (inout Dialogue) -> Void) {
         run("begin isolation level read committed, read only")
         body(&self)
@@ -55,7 +63,8 @@ struct Dialogue {
         sync(failingAs: obstacle)
     }
 
-    /// - Returns: the whole request.
+    /// Ends the request by closing the proxy's prepared statement, and returns all the bytes to send to the
+    /// server.
     mutating func finish() -> [UInt8] {
         closeStatement()
         sync(failingAs: .unreadable)
@@ -84,12 +93,14 @@ struct Dialogue {
         }
     }
 
-    /// The first failure that ends the session.
+    /// The reason why the session cannot move, taken from an oversized answer or from the first error that
+    /// has such a reason. It is nil if there is none.
     var obstacle: SessionObstacle? {
         answerBytes >= Limit.imageBytes ? .tooLarge : failures.lazy.compactMap(\.obstacle).first
     }
 
-    /// The rows of one kind: a name, and a value unless that is null.
+    /// Returns the name and the value of each result row whose first column is `kind`. An SQL NULL value is
+    /// returned as nil.
     func rows(_ kind: String) -> [(name: [UInt8], value: [UInt8]?)] {
         let kind = [UInt8](kind)
         return rows.filter { $0.count == 3 && $0[0] == kind }.map { ($0[1] ?? [], $0[2]) }
@@ -104,7 +115,7 @@ extension Frame {
         return Frame("P", name + [0] + text + [0] + UInt16(count).bigEndianBytes + types)
     }
 
-    /// A Bind and an Execute.
+    /// Returns a Bind and an Execute message that run the prepared `statement` in `portal` with `parameters`.
     static func execution(of statement: [UInt8], in portal: [UInt8], _ parameters: [[UInt8]]) -> [UInt8] {
         var bind = portal + [0] + statement + [0, 0, 0]
         bind += UInt16(parameters.count).bigEndianBytes

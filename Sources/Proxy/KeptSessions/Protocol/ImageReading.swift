@@ -1,15 +1,18 @@
 internal import Platform
 
-/// Reads a `SessionImage` from an idle session in a few dialogues. It changes nothing in the session, and
+/// Reads a `SessionImage`, the state needed to move a session to another server, from an idle session. The
+/// reading takes a few round trips, each of which is one `Dialogue`. It changes nothing in the session, and
 /// locks none of the database's tables.
 struct ImageReading {
+    /// The round trip that is in progress, named after what its queries fetch.
     private enum Round { case lists, sources, uses, details, hiddenSettings }
 
     var dialogue = Dialogue()
-    /// Set when this reading has had to read the database's code, which other sessions need too.
+    /// The analysis of the database's stored code, if this reading had to fetch that code, and otherwise nil.
+    /// The caller caches the analysis for other sessions.
     var newCatalog: DatabaseCode?
     private var catalog: DatabaseCode?
-    /// The answers of the first round.
+    /// The results of the first round trip, which lists the session's settings, statements and channels.
     private var listed = Dialogue()
     private var round = Round.lists
     private var image: SessionImage
@@ -47,7 +50,7 @@ struct ImageReading {
         (self.user, self.catalog, image) = (user, catalog, SessionImage(epoch: epoch))
         self.transcript = transcript
         dialogue.transaction(failingAs: .unreadable) {
-            // The settings come first, since the rest overrides some.
+            // Read the settings first, because the following statements override some of them.
             $0.run(SessionImage.settingsQuery)
             $0.run(Self.timeout)
             $0.run("set local search_path = pg_catalog, pg_temp")
@@ -55,9 +58,10 @@ struct ImageReading {
         }
     }
 
-    /// Takes the answered dialogue.
+    /// Processes the server's answers in `dialogue`, and prepares the next round trip if one is needed.
     ///
-    /// - Returns: nil when `dialogue` is another one to hold.
+    /// - Returns: The complete image, or nil if `dialogue` now contains further queries for the caller to
+    ///   send.
     mutating func advance() throws(SessionObstacle) -> SessionImage? {
         let answered = exchange(&dialogue, with: Dialogue())
         if !answered.rows("temporary").isEmpty { throw .temporaryObjects }
@@ -137,7 +141,7 @@ struct ImageReading {
                     [], text: Array(text), types: Array(parse.dropFirst(text.count + 2)), isFromSQL: false,
                     in: transcript))
         }
-        // Two names differ only in case.
+        // The proxy's keys ignore case, so it cannot restore two statements whose names differ only in case.
         guard Set(image.statements.map(\.key)).count == image.statements.count else { throw .statement }
     }
 
@@ -146,9 +150,10 @@ struct ImageReading {
     private mutating func askForCode(_ next: Round, _ ask: (inout Dialogue) -> Void) {
         round = next
         dialogue.transaction(failingAs: .unreadable) {
-            // A large catalog takes longer than a session's own state.
+            // Allow more time, because reading a large catalog takes longer than reading a session's own
+            // state.
             $0.run("set local statement_timeout = '6s'")
-            // The answer serves other sessions too, so nothing of this one may shape it.
+            // The result is cached for other sessions, so this session's settings must not influence it.
             for setting in [
                 "search_path = pg_catalog, pg_temp", "client_encoding = sql_ascii",
                 "standard_conforming_strings = on",
@@ -164,7 +169,8 @@ struct ImageReading {
         if let obstacle = catalog.obstacle(for: transcript.scanner.words, with: transcript.settings.hazards) {
             throw obstacle
         }
-        // The database's names are in the server's encoding.
+        // The setting names from the stored code are in the server's encoding, so they must be plain ASCII if
+        // the client uses another encoding.
         guard
             transcript.parameter("client_encoding") == transcript.parameter("server_encoding")
                 || catalog.settings.names.joined().allSatisfy({ $0 < 128 })
@@ -189,15 +195,17 @@ struct ImageReading {
 
     private mutating func takeDetails(_ answered: Dialogue) throws(SessionObstacle) {
         image.custom = answered.rows("custom")
-        // A setting that the role may not even read is a library's, and `hiddenSettings` finds it.
+        // The only acceptable error is 42501 (insufficient privilege). A setting that the role may not read
+        // belongs to a loaded library, and the `hiddenSettings` round trip finds it.
         let hidden = answered.failures.prefix(names.count - image.custom.count)
         guard hidden.allSatisfy({ $0.state == "42501" }) else { throw .unreadable }
         let wish = image.custom.first { $0.name == [UInt8](SessionImage.optOut) }?.value ?? []
-        // RESET leaves the empty text.
+        // An empty value does not opt out, because `RESET` leaves a custom setting empty.
         guard wish.isEmpty || SQLValue.isTrue(wish) else { throw .optedOut }
     }
 
-    /// `pg_settings` hides some settings from a role that the session has changed to.
+    /// Prepares a round trip that reads the settings again as the login role. This is needed if the session
+    /// has switched roles, because `pg_settings` may hide some settings from the current role.
     private mutating func askForHiddenSettings() {
         round = .hiddenSettings
         dialogue.transaction(failingAs: .unreadable) {

@@ -1,10 +1,11 @@
 internal import Platform
 
-/// Watches the client's own login, and keeps what somebody on the line would know of a SCRAM exchange.
+/// Observes the client's own login, so that the proxy can repeat the login at another server. It records only
+/// the parts of a SCRAM exchange that an eavesdropper on the connection would see.
 struct FirstLogin: Sendable {
-    /// The server has asked for something.
+    /// Whether the server asked the client to authenticate, instead of accepting it without credentials.
     var wasChallenged = false
-    /// The AuthMessage of RFC 5802, as far as it has come.
+    /// The part of SCRAM's AuthMessage (RFC 5802) that has been exchanged so far.
     var exchange: [UInt8] = []
     var proof: ScramSecret?
     private var isScram = false
@@ -33,16 +34,18 @@ struct FirstLogin: Sendable {
     }
 }
 
-/// Logs in at another server as the client did at first.
+/// Logs in at another server on the client's behalf, using what `FirstLogin` recorded of the client's own
+/// login.
 struct RepeatedLogin {
     private let first: FirstLogin
     private let verifier: Verifier?
-    /// Of the server's certificate; empty without TLS.
+    /// The channel binding data of the server's certificate. It is empty if the connection has no TLS.
     private let binding: [UInt8]
-    /// The server has yet to prove by SCRAM, bound to its certificate, that it belongs to the cluster.
+    /// Whether the server still has to prove that it belongs to the cluster. It proves this by a SCRAM
+    /// exchange that is bound to its certificate.
     private var isStranger: Bool
     private let nonce = (0..<18).map { _ in UInt8.random(in: 0...255) }.hexadecimal
-    /// The gs2-header and the data of the channel binding.
+    /// SCRAM's gs2-header followed by the channel binding data. It is empty until the exchange has begun.
     private var channel: [UInt8] = []
     private var expectedSignature: [UInt8]?
     private(set) var isAccepted = false
@@ -51,7 +54,8 @@ struct RepeatedLogin {
         (self.first, self.verifier, self.binding, self.isStranger) = (first, verifier, binding, isStranger)
     }
 
-    /// - Returns: the answer to an Authentication message, which may be empty.
+    /// Returns the bytes to send in reply to the server's Authentication message `frame`. The result is empty
+    /// if the message needs no reply.
     mutating func answer(_ frame: Frame) throws(SessionObstacle) -> [UInt8] {
         let data = Array(frame.body.dropFirst(4))
         switch AuthenticationRequest(frame) {

@@ -1,33 +1,42 @@
 internal import Platform
 
-/// What the proxy knows of a session from the messages that it relays, beyond their flow: the state
-/// that Postgres does not show (docs/internals/sessions.md: Following a session).
+/// The session state that the proxy learns from the protocol messages that it relays, and that no query to
+/// Postgres would show (docs/internals/sessions.md: Following a session). The proxy needs this state to move
+/// the session to another primary.
+///
+/// A *batch* is what one ReadyForQuery answers: a Query, or the messages up to a Sync. A batch is *open*
+/// until the client has sent its Sync.
 struct Transcript {
-    /// The unnamed statement.
+    /// What the proxy knows about the session's unnamed prepared statement.
     enum Unnamed: Equatable, Sendable {
         case none
-        /// The body of its Parse.
+        /// The statement is known. The value is the body of the Parse message that created it.
         case known([UInt8])
         case unknown
-        /// The former server may have had one. The session ends if the client refers to it.
+        /// The session has moved, and its former server may have had an unnamed statement that was not
+        /// restored. The proxy terminates the session if the client refers to that statement.
         case lost
     }
 
     var flow = MessageFlow()
-    /// How many messages of the open batch the server has yet to answer.
+    /// The number of messages in the open batch that the server has not answered yet.
     private(set) var openRequests = 0
-    /// The server has failed a message of the open batch, and skips the others.
+    /// Whether the server has reported an error in the open batch, and is therefore skipping the batch's
+    /// remaining messages.
     var isBatchFailed = false
     var unnamed = Unnamed.none
     var prepared = PreparedStatements()
     var settings = SettingNames()
     var scanner = StatementScanner()
-    /// The prepared statements whose parameters say which setting they change, or for how long.
+    /// The calls of `set_config` or `current_setting` that depend on Bind parameters, keyed by the name of
+    /// their prepared statement. The parameters supply the setting's name, or say whether the change is local
+    /// to the transaction.
     var namingStatements: [[UInt8]: Set<SettingCall>] = [:]
-    /// A proxy of release 0.4 has followed the session, and may have missed a setting.
+    /// Whether the session was inherited from a proxy of release 0.4, which may have missed one of the
+    /// session's settings.
     var hasUnreadPast = false
     var login = FirstLogin()
-    /// The bodies of the newest ParameterStatus messages, by name.
+    /// The body of the latest ParameterStatus message for each parameter, keyed by the parameter's name.
     var parameters: [[UInt8]: [UInt8]] = [:]
     private(set) var needsLostStatement = false
 
@@ -35,7 +44,8 @@ struct Transcript {
     private var fromServer = FrameCollector()
     private var names = FrameCollector()
 
-    /// Whether a message has been collected in part, or an open batch answered in part.
+    /// Whether the proxy has read only part of a message that it needs to parse, or is waiting for answers in
+    /// an open batch.
     var isCollecting: Bool {
         flow.client.unfinished.map { "QBD".unicodeScalars.contains($0) || collects($0) } == true
             || flow.server.unfinished == "S" || openRequests > 0 && !isBatchFailed
@@ -43,10 +53,13 @@ struct Transcript {
 
     // MARK: The client
 
+    /// Records the client's messages in `bytes`, up to the first message that must wait. A message always
+    /// waits if it uses a prepared statement that has not been restored since the session moved.
+    ///
     /// - Parameters:
-    ///   - holding: stops before a message that may begin another transaction.
-    ///   - passingOne: lets the first such message through.
-    /// - Returns: how many bytes may go to the server. They also end before the use of a dormant statement.
+    ///   - holding: Whether to stop also before a message that may begin a new transaction.
+    ///   - passingOne: Whether to let the first message through despite `holding`.
+    /// - Returns: The number of leading bytes that may be forwarded to the server.
     mutating func takeFromClient(_ bytes: Bytes, holding: Bool = false, passingOne: Bool = false) -> Int {
         var offset = 0
         while offset < bytes.count {
@@ -120,7 +133,8 @@ struct Transcript {
         }
     }
 
-    /// A FunctionCall names its function by OID: here `set_config`, `setseed`, and the database's own.
+    /// Records the state that a FunctionCall message may leave in the session. The message names its function
+    /// by OID: 2078 is `set_config`, 1599 is `setseed`, and OIDs from 16384 on are user-defined functions.
     private mutating func called(_ function: UInt32) {
         switch function {
         case 2078: settings.hazards.insert(.computedName)
@@ -151,7 +165,8 @@ struct Transcript {
         if frame.body.first == 0 { unnamed = fromClient.isCut ? .unknown : .known(frame.body) }
         guard !naming.isEmpty || !namingStatements.isEmpty else { return }
         let name = Array(frame.body.prefix { $0 != 0 }.prefix(63))
-        // Postgres refuses a second Parse of a name, and keeps the first statement.
+        // Keep the calls of an earlier statement with this name, because Postgres refuses a second Parse of
+        // the name and keeps the first statement.
         let calls = name.isEmpty ? naming : naming.union(namingStatements[name] ?? [])
         if calls.isEmpty {
             namingStatements[name] = nil
@@ -177,7 +192,10 @@ struct Transcript {
 
     // MARK: The server
 
-    /// - Returns: the highest risk among these messages.
+    /// Records the server's messages in `bytes`.
+    ///
+    /// - Returns: The highest `ReplyRisk` among the messages, which says whether one of them may acknowledge
+    ///   a commit.
     @discardableResult
     mutating func takeFromServer(_ bytes: Bytes) -> ReplyRisk {
         var (offset, risk) = (0, ReplyRisk.none)
@@ -189,7 +207,8 @@ struct Transcript {
             case "S", "R":
                 if let frame = fromServer.take(piece, limit: StartupPacket.limit) { take(server: frame) }
             case "E":
-                // The Parse may have failed, or was skipped.
+                // After an error, the unnamed statement is uncertain, because its Parse may have failed or
+                // been skipped.
                 if case .known = unnamed { unnamed = .unknown }
                 if flow.unanswered == 0, flow.isBatchOpen, piece.isLast { isBatchFailed = true }
             case "t", "T", "n":
@@ -220,7 +239,9 @@ struct Transcript {
         if frame.type == "S" { _ = note(parameter: frame) } else { login.take(fromServer: frame) }
     }
 
-    /// - Returns: whether the ParameterStatus is news to the client.
+    /// Records a ParameterStatus message.
+    ///
+    /// - Returns: Whether the client has not received this value yet, so that the message must be forwarded.
     mutating func note(parameter frame: Frame) -> Bool {
         guard let name = frame.texts(1).first, parameters.count < Limit.settingNames else { return true }
         guard let former = parameters.updateValue(frame.body, forKey: name) else {
@@ -238,13 +259,15 @@ struct Transcript {
 
     var dialect: Dialect { Dialect(values: [UInt8](Dialect.names.map(parameter).joined(separator: "\0"))) }
 
-    /// Some parameters decide how the server reads SQL.
+    /// Handles a reported parameter that may affect how the server parses SQL, and adjusts the proxy's own
+    /// parsing to match. `isChange` is false for the parameter's first report.
     private mutating func follow(_ changed: [UInt8], isChange: Bool) {
         let name = String(decoding: changed, as: UTF8.self)
         if Dialect.names.contains(name) { prepared.follow(dialect, isChange: isChange) }
         if name == "standard_conforming_strings" {
             scanner.lexer.escapesEverywhere = parameter(name) == "off"
-            // Statements that were sent ahead have been read by the former rule.
+            // The proxy has already scanned any pipelined statements with the old quoting rule, so it may
+            // have misread them.
             if isChange, flow.unanswered > 1 { settings.hazards.insert(.unreadSQL) }
         } else if name == "client_encoding" {
             scanner.lexer.hasAmbiguousBytes = ["SJIS", "SHIFT_JIS_2004", "BIG5", "GBK", "GB18030", "JOHAB"]

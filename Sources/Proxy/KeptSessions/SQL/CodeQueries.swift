@@ -1,5 +1,6 @@
-/// The queries that read a `DatabaseCode`. Any role may run them, and they lock nothing but the catalogs.
-/// Objects below 16384 are Postgres' own.
+/// The catalog queries that fetch a database's stored code (functions, views, policies and so on) for
+/// `DatabaseCode`. Any role may run them, and they lock only system catalogs. The queries compare OIDs with
+/// 16384, because objects with lower OIDs are built into Postgres.
 enum CodeQueries {
     static let version = """
         select 'version', concat(count(*), ' ', sum(xmin::text::bigint)), null from pg_proc
@@ -14,9 +15,12 @@ enum CodeQueries {
 
     static func askForUses(in dialogue: inout Dialogue) { dialogue.run(uses) }
 
-    /// Of a stored expression only the calls that matter are taken, each with those in its arguments, for
-    /// `NodeTree`. Code in a language such as PL/Python is not read, so it counts as leaving hidden state. An
-    /// internal function is another name for one of Postgres' own.
+    /// The query for the stored code. From a stored expression tree it returns only the calls of the
+    /// functions in `CodeReader.functionNames`, each with the calls nested in its arguments, for `NodeTree`
+    /// to parse.
+    ///
+    /// Code in a language such as PL/Python is not analysed, so it is assumed to leave hidden state in the
+    /// session. A function in the language `internal` is an alias for a built-in function.
     private static let sources = """
         with wanted as materialized (
             select '[{]FUNCEXPR :funcid (?:' || string_agg(oid::text, '|') || ') ' as pattern
@@ -65,8 +69,9 @@ enum CodeQueries {
         #"(?:current_setting|set_config|\mshow|\mset(?:\s+session)?)[\s('"$]+(?:e')?([\w"$]+\.[\w."$]+)"#
     private static let computedName = #"current_setting"?\s*\((?!\s*'+[^']+'+\s*(?:::\s*text\s*)?[,)])"#
 
-    /// Which object may run the code of which other. The parts of a table count as that table. A login
-    /// trigger that is disabled now may have run when a session began.
+    /// The query for the pairs of objects in which the first may run the code of the second. A table's
+    /// triggers, policies, defaults and other parts count as the table itself. Disabled login triggers are
+    /// included, because they may have been enabled when a session began.
     private static let uses = """
         with part (class, id, relation) as (
             select tableoid, oid, oid from pg_class where oid >= 16384 and relkind not in ('i', 't', 'S')

@@ -1,43 +1,54 @@
-/// Finds what a piece of SQL or PL/pgSQL may leave in a session (docs/internals/sessions.md: Custom
-/// settings).
+/// Analyses SQL or PL/pgSQL code for the state that it may leave in a session (docs/internals/sessions.md:
+/// Custom settings).
+///
+/// The reader collects the names of custom settings, and *hazards*: signs of state that the proxy could not
+/// restore on another server. In dynamic SQL, a *gap* is a placeholder for a part of the text that is known
+/// only at run time.
 struct CodeReader {
-    /// Functions of Postgres and of common extensions that leave state in the server process.
+    /// The functions, built in or from common extensions, that leave state in the server process that the
+    /// proxy cannot copy.
     private static let statefulNames = [
         "setseed", "pg_backup_start", "pg_start_backup", "pg_replication_origin_session_setup",
         "dblink_connect", "dblink_connect_u", "isn_weak", "sepgsql_setcon", "set_user_u", "set_session_auth",
     ]
-    /// Functions that run their first argument as a query.
+    /// The functions that execute their first argument as a query.
     private static let queryingNames = [
         "query_to_xml", "query_to_xml_and_xmlschema", "ts_stat", "crosstab",
     ]
     private static let getter: SQLWord = "current_setting"
-    /// All functions whose calls matter.
+    /// The names of all functions whose calls the reader analyses.
     static let functionNames = ["set_config", "current_setting"] + queryingNames + statefulNames
     static let functions = functionNames.map(SQLWord.init(stringLiteral:))
     private static let stateful = statefulNames.map(SQLWord.init(stringLiteral:))
     private static let querying = queryingNames.map(SQLWord.init(stringLiteral:))
 
+    /// The tokens after which a new statement can begin.
     static let beforeStatement = [";", "begin", "then", "else", "loop", "atomic"]
-    /// A name and a parenthesis after one of these are no call.
+    /// The keywords after which a name followed by a parenthesis is not a function call, as in `INSERT INTO t
+    /// (…)`.
     private static let beforeDefinition = [
         "into", "table", "view", "exists", "on", "only", "of", "references", "copy", "using", "as",
         "function",
         "procedure", "analyze",
     ]
-    /// After one of these, text that is inserted without quotes is taken for a name or a value.
+    /// The tokens after which an unquoted part of dynamic SQL is assumed to be a name or a value, rather than
+    /// arbitrary SQL.
     private static let beforeNameOrValue = [
         "from", "join", "into", "update", "truncate", "table", "view", "index", "sequence", "schema",
         "exists",
         "only", "role", "local", "to", "limit", "offset", "=", "<", ">",
     ]
-    /// Code without these words runs each of its statements once, in the written order.
+    /// The PL/pgSQL keywords for control flow. Code without them runs each of its statements once, in the
+    /// written order.
     private static let branching = ["if", "case", "loop", "exit", "exception"]
-    /// This stands for a name in quotes. Its second byte is a letter to the lexer, and never occurs in UTF-8.
+    /// The placeholder for an unknown identifier that is safely quoted, as by `%I`. The lexer treats its
+    /// second byte as a letter, and that byte never occurs in UTF-8.
     private static let quotedGap = [SQLToken.gap, 0xFF]
 
     var settings: SettingNames
     private(set) var words: Set<SQLWord> = []
-    /// The calls that only a Bind completes.
+    /// The calls of `set_config` or `current_setting` whose arguments are known only when a Bind message
+    /// supplies the parameters.
     private(set) var openCalls: [SettingCall] = []
     private let takesParameters: Bool
     private let escapesEverywhere: Bool
@@ -84,7 +95,9 @@ struct CodeReader {
 
     private mutating func note(_ hazard: Hazards) { settings.hazards.formUnion(hazard) }
 
-    /// Bounds the time that one text takes from the other sessions of the worker.
+    /// Adds `amount` to the work done, and returns false and records a hazard if the total exceeds
+    /// `Limit.sqlWork`. The limit keeps one long text from delaying the other sessions on the same worker
+    /// thread.
     private mutating func spend(_ amount: Int) -> Bool {
         work += amount
         if work > Limit.sqlWork { note(.unreadSQL) }
@@ -100,7 +113,8 @@ struct CodeReader {
             function == Self.getter
             ? SQLValue(parts: [.text([UInt8]("on"))]) : SQLValue(arguments.count == 3 ? arguments[2] : [])
         let call = SettingCall(name: SQLValue(first), isLocal: isLocal)
-        // An open call stays with its prepared statement, so it must be small.
+        // A call that waits for Bind parameters is stored as long as its prepared statement exists, so its
+        // size is limited.
         let size = (first + (arguments.dropFirst(2).first ?? [])).reduce(0) { $0 + 1 + $1.text.count }
         if takesParameters, depth == 0, call.name.text() == nil, size < Limit.settingNameBytes,
             call.name.hasParameters || isLocal.hasParameters
@@ -122,10 +136,12 @@ struct CodeReader {
                 let (token, before) = (statement[index], statement.spelling(at: index - 1))
                 if verb == "do", before == "language" {
                     if !token.text.starts(with: "plpgsql".utf8) { note(.unreadSQL) }
-                    // The body was taken for a continuation of the language's name.
+                    // If the language's name is a string, the lexer's tokens join it with the following
+                    // string, which is the body. So the rest of this token is read as code.
                     read(code: Array(token.text.dropFirst("plpgsql".utf8.count)))
                 } else if token.isString, verb == "do" || before == "as" {
-                    // A function counts as called by its creator: it may be gone before the catalog is read.
+                    // Creating a function counts as calling it, because the function may be called and
+                    // dropped before the proxy reads the catalog.
                     if token.kind == .string { read(code: token.text) } else { note(.unreadSQL) }
                 }
             }
@@ -146,9 +162,10 @@ struct CodeReader {
         settings.add(name, mayLast: mayLast)
     }
 
-    // MARK: SQL that is put together
+    // MARK: Dynamic SQL
 
-    /// Reads each text that the expression may yield. Only a variable at its start may hold SQL.
+    /// Analyses each SQL text that `expression` may evaluate to. A variable may contain SQL only at the start
+    /// of the expression, where each of its possible values is tried.
     private mutating func readDynamic(_ expression: SQLTokens, in all: SQLTokens) {
         guard spend(expression.count * Limit.sqlDepth) else { return }
         var (parts, beginnings) = (SQLValue(expression).parts[...], [[UInt8]()])
@@ -161,8 +178,9 @@ struct CodeReader {
         for beginning in beginnings { read(code: beginning + rest) }
     }
 
-    /// Returns the text, with a gap for each part that is quoted or that the code's caller supplies. Any
-    /// other part is a hazard, because the code may have built a statement or a setting's name in it.
+    /// Returns the SQL text that `parts` form, with a gap (a placeholder) for each part that is quoted or
+    /// that the code's caller supplies. Any other unknown part is recorded as a hazard, because the code may
+    /// have built a statement or a setting's name in that part.
     private mutating func template(_ parts: ArraySlice<SQLValue.Part>, in all: SQLTokens) -> [UInt8] {
         var text: [UInt8] = []
         for part in parts {
@@ -178,10 +196,12 @@ struct CodeReader {
         return text
     }
 
-    /// Returns every text that a variable may hold, or no text if they are not all known.
+    /// Returns every text that the PL/pgSQL variable `name` may contain, or an empty array if some of its
+    /// values are unknown.
     private mutating func values(of name: [UInt8], in all: SQLTokens) -> [[UInt8]] {
         guard spend(all.count), case .local(let assignments) = CodeVariable(name, in: all) else { return [] }
-        // Behind a branch or in a loop, the pieces may be joined in another order than they are written in.
+        // Assignments that append to the variable can be followed only in straight-line code. With a branch
+        // or a loop, the pieces may be joined in a different order than they are written.
         let isStraight = !all.contains { $0.kind == .word && Self.branching.contains($0.spelling) }
         var values: [[UInt8]] = []
         for value in assignments {
@@ -196,8 +216,9 @@ struct CodeReader {
         return values
     }
 
-    /// A gap is a hazard where it stands for a statement or a function. A gap without quotes is also a hazard
-    /// wherever a name or a value is not expected.
+    /// Checks the placeholder for run-time text (the gap) in the token at `index`. A gap is a hazard if it is
+    /// in the position of a statement or a function name. An unquoted gap is also a hazard in any position
+    /// where no name or value is expected.
     private mutating func readGap(at index: Int, in tokens: SQLTokens) {
         note(.anyRelation)
         let start = tokens.spelling(at: index - 1) == "." ? index - 2 : index

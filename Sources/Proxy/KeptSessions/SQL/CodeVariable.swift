@@ -1,10 +1,10 @@
-/// How a piece of PL/pgSQL gives values to one of its variables. `CodeReader` uses this to decide whether it
-/// knows the text of an `EXECUTE`.
+/// Describes how a piece of PL/pgSQL code assigns values to one of its variables. `CodeReader` uses the
+/// result to decide whether it knows the text that an `EXECUTE` runs.
 enum CodeVariable: Equatable {
     /// The code neither declares nor changes the variable, which is therefore an argument or a column.
     case given
-    /// The outermost block declares the variable, and only plain assignments change it. These are their
-    /// expressions in the written order, beginning with the default.
+    /// The outermost block declares the variable, and only plain assignments change it. The associated value
+    /// contains the assigned expressions in the written order, starting with the variable's default.
     case local([SQLTokens])
     /// The variable may get a value in another way, such as by `INTO`, a loop, an alias or `CALL`.
     case unknown
@@ -22,16 +22,19 @@ enum CodeVariable: Equatable {
                 || isTarget
                     && ([",", ".", "strict"].contains(before) || [",", "."].contains(token.spelling))
             let beginsStatement = before == "declare" || CodeReader.beforeStatement.contains(before)
-            // `$1` may be another name of this variable.
+            // A parameter such as `$1` may be an alias of this variable, so a possible assignment to a
+            // parameter makes the result unknown.
             if token.kind == .parameter, isTarget || isOutput || beginsStatement { return }
             guard token.isName, token.text == name else { continue }
             let isAssigned = [":", "="].contains(code.spelling(at: index + 1))
-            // A block's label may qualify the name. The lexer does not keep the case of a name in quotes.
+            // The result is also unknown if an assignment qualifies the name, for example with a block's
+            // label, or if the name is quoted, because the lexer does not preserve the case of quoted names.
             if isTarget || isOutput || before == "." && isAssigned || token.kind == .quotedWord { return }
             guard beginsStatement else { continue }
             let statement = code[(index + 1)...].expression()
             let isDeclaration = ["declare", ";"].contains(before) && statement.first?.spelling != "alias"
-            // Real statements do not overlap, so this limit only keeps the search linear.
+            // Statements in valid code do not overlap, so the limit on `searched` rejects no valid code. It
+            // only keeps the running time linear.
             searched += statement.count
             guard isInBody ? isAssigned : isDeclaration, searched <= code.count else { return }
             if !isInBody { declarations += 1 }

@@ -1,21 +1,28 @@
-/// What the code that is stored in a database may leave in a session (docs/internals/sessions.md: Custom
-/// settings). Objects are known by their names alone, whatever their schema.
+/// An analysis of the state that a database's stored code (functions, views, policies and so on) may leave in
+/// a session (docs/internals/sessions.md: Custom settings).
+///
+/// The analysis finds the names of custom settings, and *hazards*: signs of state that the proxy could not
+/// restore on another server. Objects are identified by name only, regardless of their schema.
 struct DatabaseCode {
-    /// Changes with the database's functions.
+    /// A fingerprint of the database's user-defined functions, which changes when one of them is created,
+    /// altered or dropped.
     let version: [UInt8]
     private(set) var settings = SettingNames()
-    /// There is a policy, and something reads a setting whose name it computes.
+    /// Whether the database has a row security policy, and also code that reads a setting whose name is
+    /// computed at run time. The proxy then cannot know all the settings that matter.
     private let hidesNames: Bool
-    /// Of each object that has any, itself or through what it uses.
+    /// The hazards of each object that has any, either in its own code or through the objects that it uses.
     private var hazards: [SQLWord: Hazards] = [:]
     private var relations: Set<SQLWord> = []
-    /// For each word, the objects whose code has it. Only `spread` needs it.
+    /// For each word, the objects whose code contains that word. The dictionary is emptied once `spread` no
+    /// longer needs it.
     private var users: [SQLWord: [SQLWord]] = [:]
 
-    /// The user of what runs without being named, such as the function of a cast.
+    /// A pseudo-object that every session is assumed to use. Code that runs without being named in SQL, such
+    /// as the function of a cast, is attributed to it.
     private static let everybody: SQLWord = "*"
 
-    /// Takes the answer to `CodeQueries.askForSources`.
+    /// Analyses the results of the query that `CodeQueries.askForSources` added to `answered`.
     init(_ answered: Dialogue, version: [UInt8]) {
         let calls = ["function call", "relation call"].flatMap(answered.rows).map {
             (name: $0.name, call: NodeTree.call(in: $0.value ?? []))
@@ -42,7 +49,8 @@ struct DatabaseCode {
 
     var hasHazards: Bool { hazards.values.contains { $0.obstacle != nil } }
 
-    /// Takes the answer to `CodeQueries.askForUses`, and gives each object the hazards of all that it uses.
+    /// Propagates the hazards of each object to all objects that use it, directly or indirectly. `answered`
+    /// contains the results of the query from `CodeQueries.askForUses`.
     mutating func spread(_ answered: Dialogue) {
         relations.formUnion(answered.rows("relation").map { SQLWord($0.name) })
         for (user, used) in ["function", "relation"].flatMap(answered.rows) {
@@ -58,7 +66,9 @@ struct DatabaseCode {
         users = [:]
     }
 
-    /// Why a session can't move that has sent these words, and has these hazards by its own statements.
+    /// Returns the reason why a session cannot be moved to another server, or nil if there is none. `words`
+    /// contains the words in the SQL that the session has sent, and `own` contains the hazards that were
+    /// found in that SQL.
     func obstacle(for words: WordFilter, with own: Hazards) -> SessionObstacle? {
         var all = own.union(hidesNames ? .computedName : [])
         for (word, found) in hazards

@@ -1,18 +1,22 @@
-/// Reads a function call in an expression as the catalogs store it (`pg_node_tree`). Postgres would lock the
-/// expression's tables to print it as SQL.
+/// Parses a function call from an expression in the format that the system catalogs store (`pg_node_tree`).
+/// The proxy parses this format itself, because Postgres would lock the expression's tables in order to print
+/// it as SQL.
 struct NodeTree {
     private var type: [UInt8] = []
-    /// The names and values of the fields.
+    /// The names and values of this node's fields, in their original order.
     private var words: [String] = []
     private var children: [NodeTree] = []
-    /// The text did not end before the node did.
+    /// Whether the node's closing brace was found. It is false if the text was truncated inside the node.
     private var isWhole = false
 
     private static let (open, close) = (UInt8(ascii: "{"), UInt8(ascii: "}"))
     private static let (boolean, texts, concatenation) = ("16", ["25", "1043"], "1258")
 
-    /// - Parameter text: the function's name, a space, and the tree from its call on.
-    /// - Returns: the call as SQL, and whether it asks for a setting by anything but a constant.
+    /// Converts a stored function call to SQL.
+    ///
+    /// - Parameter text: The function's name, a space, and the node tree starting at the call.
+    /// - Returns: The call as SQL, and whether it is a `current_setting` call whose setting name is not a
+    ///   constant.
     static func call(in text: [UInt8]) -> (sql: [UInt8], readsComputedName: Bool) {
         let name = text.prefix { $0 != UInt8(ascii: " ") }
         var rest = text.drop { $0 != open }.dropFirst()
@@ -25,7 +29,8 @@ struct NodeTree {
         )
     }
 
-    /// - Parameter rest: begins behind the opening brace.
+    /// Parses one node from `rest`, which must start just after the node's opening brace, and removes the
+    /// parsed bytes from `rest`.
     private init(_ rest: inout ArraySlice<UInt8>, depth: Int) {
         var (word, skipped) = ([UInt8](), 0)
         while let byte = rest.popFirst() {
@@ -63,11 +68,12 @@ struct NodeTree {
         }
         let datum = words.drop { $0 != "[" }.compactMap { Int($0).map { UInt8(truncatingIfNeeded: $0) } }
         if type == Self.boolean { return [UInt8](datum.contains { $0 != 0 } ? "true" : "false") }
-        // Four bytes have the length.
+        // The first four bytes of a text datum are its length header.
         return Self.texts.contains(type) ? Array(datum.dropFirst(4)) : nil
     }
 
-    /// A variable stands for all that is no constant.
+    /// This node as SQL. Constants and concatenations are preserved, and any other expression is replaced by
+    /// the variable `x`.
     private var sql: [UInt8] {
         let quote = UInt8(ascii: "'")
         if let constant { return [quote] + constant.flatMap { $0 == quote ? [$0, $0] : [$0] } + [quote] }

@@ -1,11 +1,13 @@
-/// Splits SQL into tokens by Postgres' rules for quotes and comments. The text may come in pieces, and a zero
-/// byte ends it.
+/// Splits SQL into tokens, following Postgres' rules for quotes and comments. The text may arrive in several
+/// pieces, and a zero byte marks its end.
 struct SQLLexer: Sendable {
     enum Kind: Equatable, Sendable {
-        /// In lower case, with or without double quotes. A number counts as a word.
+        /// A keyword or identifier, without or with double quotes. Its text is converted to lower case. A
+        /// number also counts as a word.
         case word, quotedWord
         case string
-        /// A string that is too long, or has characters in numeric escapes.
+        /// A string literal whose content is not available, because it is too long or contains numeric
+        /// escapes.
         case unreadString
         case parameter
         case symbol(Unicode.Scalar)
@@ -16,23 +18,26 @@ struct SQLLexer: Sendable {
         case dash, slash, lineComment, comment, tag, dollarString
     }
 
-    /// `standard_conforming_strings` is off.
+    /// Whether backslash escapes apply in all string literals, as they do when `standard_conforming_strings`
+    /// is off.
     var escapesEverywhere = false
-    /// In the client's encoding a character's second byte may look like a backslash.
+    /// Whether the client's encoding has multibyte characters whose second byte can look like a backslash.
     var hasAmbiguousBytes = false
-    /// The longest string that is kept in `text`.
+    /// The maximum length, in bytes, of a string literal that is stored in `text`.
     var stringLimit = 0
-    /// Of the last token.
+    /// The text of the token that `next` returned last.
     private(set) var text: [UInt8] = []
-    /// The text has a word or a quote that Postgres may read otherwise.
+    /// Whether the SQL contains a word or a quoted text that Postgres may interpret differently from this
+    /// lexer.
     private(set) var isUncertain = false
 
     private var state = State.between
-    /// The last three bytes, the newest lowest.
+    /// The last three bytes that were read, with the newest in the lowest byte.
     private var recent: UInt32 = 0
     private var (hasEscapes, isExact, followsString) = (false, true, false)
     private var tag: [UInt8] = []
-    /// The depth of a comment, or how much of the closing tag has come.
+    /// Inside a block comment, the nesting depth. Inside a dollar-quoted string, the number of bytes of the
+    /// closing tag that have matched so far.
     private var count = 0
 
     static func isOfWord(_ byte: UInt8) -> Bool {
@@ -41,7 +46,8 @@ struct SQLLexer: Sendable {
 
     static func lowercased(_ byte: UInt8) -> UInt8 { byte &- 65 < 26 ? byte | 0x20 : byte }
 
-    /// - Returns: nil when all bytes are used.
+    /// Reads the next token from `bytes`, advances `offset` past it, and returns its kind. Returns nil if the
+    /// bytes run out before a token is complete.
     mutating func next(in bytes: Bytes, at offset: inout Int) -> Kind? {
         while offset < bytes.count {
             let byte = bytes[offset]
@@ -56,7 +62,8 @@ struct SQLLexer: Sendable {
     }
 
     private var previous: Unicode.Scalar { Unicode.Scalar(UInt8(truncatingIfNeeded: recent)) }
-    /// `U&` as a word of its own.
+    /// Whether the last bytes were `U&` as a separate word, which is the prefix of a string or identifier
+    /// with Unicode escapes.
     private var followsUnicodePrefix: Bool {
         recent & 0xDFFF == 0x5526 && !Self.isOfWord(UInt8(recent >> 16))
     }
@@ -109,7 +116,7 @@ struct SQLLexer: Sendable {
         case _ where Self.isOfWord(byte):
             state = .word
             keep(letter: byte)
-        // A string that is continued on the next line stays of its kind.
+        // A string that continues an escape string (`E'…'`) on the next line also has escapes.
         case "'": beginString(withEscapes: escapesEverywhere || followsString && hasEscapes)
         case "\"": (state, isUncertain) = (.quoted, isUncertain || followsUnicodePrefix)
         case "-": state = .dash
@@ -138,7 +145,8 @@ struct SQLLexer: Sendable {
         }
     }
 
-    /// `tag` has the byte before, unless that has opened or closed a comment.
+    /// Handles one byte inside a block comment, which may be nested. Here `tag` stores the previous byte,
+    /// unless that byte has just opened or closed a comment.
     private mutating func takeInComment(_ byte: UInt8) {
         switch (Unicode.Scalar(tag.popLast() ?? 0), Unicode.Scalar(byte)) {
         case ("/", "*"): count += 1

@@ -1,5 +1,7 @@
+/// One token of SQL text, as `SQLLexer` produces it.
 struct SQLToken: Equatable, Sendable {
-    /// In SQL that a function puts together, this letter stands for a part that is not written out.
+    /// The placeholder byte for a part of dynamic SQL that is known only at run time. The lexer treats this
+    /// byte as a letter.
     static let gap: UInt8 = 1
 
     var kind: SQLLexer.Kind
@@ -9,13 +11,14 @@ struct SQLToken: Equatable, Sendable {
     var isString: Bool { kind == .string || kind == .unreadString }
     var hasGap: Bool { isName && text.contains(Self.gap) }
 
-    /// The word or the symbol; empty for other tokens.
+    /// The token's text if it is a word or a symbol, and an empty string otherwise.
     var spelling: String {
         if case .symbol(let sign) = kind { return String(sign) }
         return isName ? String(decoding: text, as: UTF8.self) : ""
     }
 
-    /// By how much the token changes the depth of brackets.
+    /// The token's effect on the nesting depth: 1 for an opening parenthesis or bracket, -1 for a closing
+    /// one, and 0 otherwise.
     var nesting: Int {
         switch kind {
         case .symbol("("), .symbol("["): 1
@@ -28,7 +31,8 @@ struct SQLToken: Equatable, Sendable {
 typealias SQLTokens = ArraySlice<SQLToken>
 
 extension [SQLToken] {
-    /// Joins a string to the one that it continues.
+    /// Appends a token. A string literal that directly follows another is merged into it, because SQL lets a
+    /// literal continue on the next line.
     mutating func add(_ kind: SQLLexer.Kind, _ text: [UInt8]) {
         let token = SQLToken(kind: kind, text: text)
         guard token.isString, last?.isString == true else { return append(token) }
@@ -38,11 +42,11 @@ extension [SQLToken] {
 }
 
 extension SQLTokens {
-    /// Empty outside the slice.
+    /// Returns the `spelling` of the token at `index`, or an empty string if `index` is outside this slice.
     func spelling(at index: Int) -> String { indices.contains(index) ? self[index].spelling : "" }
 
-    /// The tokens up to the end of the statement, a bracket that closes outside, or one of these outside
-    /// brackets.
+    /// Returns the leading tokens that form one expression. The expression ends before a semicolon, before an
+    /// unmatched closing bracket, or before one of the words in `ends` that is outside all brackets.
     func expression(endingAt ends: [String] = []) -> SQLTokens {
         var depth = 0
         return prefix {
@@ -51,7 +55,7 @@ extension SQLTokens {
         }
     }
 
-    /// The parts between separators outside brackets, but no empty ones.
+    /// Splits the tokens at each `separator` that is outside all brackets, and leaves out the empty parts.
     func parts(between separator: Unicode.Scalar) -> [SQLTokens] {
         var depth = 0
         return split {
@@ -60,19 +64,20 @@ extension SQLTokens {
         }
     }
 
-    /// What is inside, if one pair of parentheses encloses all.
+    /// The tokens inside the parentheses if a single pair of parentheses encloses all the tokens, and
+    /// otherwise nil.
     var enclosed: SQLTokens? {
         guard first?.kind == .symbol("(") else { return nil }
         let inside = dropFirst().expression()
         return inside.count == count - 2 ? inside : nil
     }
 
-    /// Without a leading `pg_catalog.`
+    /// These tokens without a leading `pg_catalog.` qualifier.
     var unqualified: SQLTokens {
         first?.spelling == "pg_catalog" && spelling(at: startIndex + 1) == "." ? dropFirst(2) : self
     }
 
-    /// The arguments, if all is one call of this function.
+    /// Returns the arguments if these tokens consist of exactly one call of `function`, and otherwise nil.
     func arguments(of function: String) -> [SQLTokens]? {
         unqualified.first?.spelling == function ? unqualified.dropFirst().enclosed?.parts(between: ",") : nil
     }

@@ -1,23 +1,25 @@
-/// An expression as a concatenation, as far as its text says what it yields.
+/// What can be known about the value of an SQL expression without running it. The value is represented as a
+/// concatenation of known and unknown parts.
 struct SQLValue: Hashable, Sendable {
     enum Part: Hashable, Sendable {
         case text([UInt8])
-        /// Counted from 1.
+        /// A parameter such as `$1`, identified by its number, which starts at 1.
         case parameter(Int)
         case variable([UInt8])
-        /// Some string in quotes, as from `quote_literal`.
+        /// An unknown value that is quoted as a string literal, such as the result of `quote_literal`.
         case literal
-        /// Some name, as from `quote_ident`.
+        /// An unknown value that is quoted as an identifier, such as the result of `quote_ident`.
         case identifier
         case unknown
     }
 
     var parts: [Part]
 
-    /// A cast to another type may change the text.
+    /// The types to which a cast is assumed to leave the text unchanged. A cast to any other type makes the
+    /// value unknown.
     private static let types = ["text", "varchar", "character varying", "name", "bool", "boolean"]
 
-    /// Whether Postgres reads the text as the Boolean true.
+    /// Whether Postgres would interpret `text` as the Boolean value true.
     static func isTrue(_ text: [UInt8]) -> Bool {
         let word = String(decoding: text, as: UTF8.self).lowercased()
         return word == "on" || word == "1"
@@ -26,7 +28,8 @@ struct SQLValue: Hashable, Sendable {
 
     var hasParameters: Bool { parts.contains { if case .parameter = $0 { true } else { false } } }
 
-    /// Nil unless every part is known.
+    /// Returns the complete text of the value, with `parameters` substituted for `$1`, `$2` and so on.
+    /// Returns nil if any part remains unknown.
     func text(with parameters: [[UInt8]?] = []) -> [UInt8]? {
         var whole: [UInt8] = []
         for part in parts {
@@ -87,7 +90,8 @@ extension SQLValue {
         return parts.count > 1 && parts.dropFirst().allSatisfy(isType) ? parts[0] : nil
     }
 
-    /// What `format` makes of a pattern. Each `%s` counts as all of the inserted parts.
+    /// Returns the parts that SQL's `format` function produces from the format string `part`. Arguments are
+    /// not matched by position, so each `%s` is replaced by all of `inserted`.
     private static func formatted(_ part: Part, inserting inserted: [Part]) -> [Part] {
         guard case .text(let pattern) = part else { return [.unknown] }
         var (parts, rest): ([Part], _) = ([], pattern[...])

@@ -1,16 +1,19 @@
-/// What SQL may have left in a session that no query can find.
+/// The ways in which SQL may have left state in a session that no query can discover. The proxy could not
+/// restore such state on another server.
 struct Hazards: OptionSet, Sendable {
     let rawValue: UInt8
 
-    /// A value that outlasts its transaction, under a name that is not written out.
+    /// A setting whose name is computed at run time may have received a value that outlasts the transaction.
     static let computedName = Hazards(rawValue: 1)
-    /// SQL has run whose text is not known.
+    /// SQL has run whose text the proxy does not know or could not analyse.
     static let unreadSQL = Hazards(rawValue: 2)
-    /// State that is no setting, such as the seed of `random`.
+    /// The session may have state that is not a setting, such as the seed of `random`.
     static let hiddenState = Hazards(rawValue: 4)
-    /// The name of a table may be computed. That counts only where some table or view has a hazard.
+    /// The SQL may have used a table whose name is computed at run time. This matters only if some table or
+    /// view in the database has a hazard.
     static let anyRelation = Hazards(rawValue: 8)
-    /// Likewise, a function was called by its number.
+    /// The client has called a user-defined function by its OID. This matters only if some object in the
+    /// database has a hazard.
     static let anyFunction = Hazards(rawValue: 16)
 
     var obstacle: SessionObstacle? {
@@ -19,21 +22,25 @@ struct Hazards: OptionSet, Sendable {
     }
 }
 
-/// A call of `set_config`, or of `current_setting`, which leaves as little as a local value does.
+/// A call of `set_config` or `current_setting`. A call of `current_setting` is treated like a
+/// transaction-local `set_config`, because neither leaves a lasting value.
 struct SettingCall: Hashable, Sendable {
     var name: SQLValue
     var isLocal: SQLValue
 }
 
-/// The names of the custom settings, such as `app.tenant`, that some SQL uses. Postgres lists them nowhere. A
-/// name too many does no harm.
+/// The names of the custom settings, such as `app.tenant`, that some SQL uses. The proxy collects the names
+/// itself, because Postgres has no view that lists them. A superfluous name does no harm.
 struct SettingNames: Equatable, Sendable {
     var names: Set<[UInt8]> = []
-    /// There were more names than the limit.
+    /// Whether a name that may have a lasting value was dropped because `Limit.settingNames` was reached.
     var isIncomplete = false
     var hazards: Hazards = []
 
-    /// - Parameter mayLast: the setting may get a value that outlasts the transaction.
+    /// Records the setting `name` if it is a custom setting, or a hazard if the name is unusable and its
+    /// value may last.
+    ///
+    /// - Parameter mayLast: Whether the setting may receive a value that outlasts the transaction.
     mutating func add(_ name: [UInt8], mayLast: Bool) {
         let name = name.map(SQLLexer.lowercased)
         let parts = name.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
@@ -44,7 +51,8 @@ struct SettingNames: Equatable, Sendable {
             parts.allSatisfy({ $0.first.map { $0 > UInt8(ascii: "9") } == true }),
             parts.joined().allSatisfy({ SQLLexer.isOfWord($0) || $0 == UInt8(ascii: "$") })
         else { return hazards.formUnion(mayLast ? .computedName : []) }
-        // The other names must leave room for those that matter.
+        // Names that are only read or set locally may fill only half of the limit, which leaves room for the
+        // names with lasting values.
         if names.count < Limit.settingNames / (mayLast ? 1 : 2) {
             names.insert(name)
         } else if mayLast {
@@ -54,7 +62,7 @@ struct SettingNames: Equatable, Sendable {
 
     mutating func add(_ call: SettingCall, with parameters: [[UInt8]?] = []) {
         let flag = call.isLocal.text(with: parameters) ?? []
-        // A parameter may be binary.
+        // A Bind parameter may be in binary format, where true is the single byte 1.
         let mayLast = !SQLValue.isTrue(flag) && !(call.isLocal.hasParameters && flag == [1])
         add(call.name.text(with: parameters) ?? [SQLToken.gap], mayLast: mayLast)
     }

@@ -1,27 +1,33 @@
-/// Follows the SQL of a client as it passes. It notes every word, and keeps only the few statements and calls
-/// that a `CodeReader` must see.
+/// Scans a client's SQL while the proxy relays it. The scanner records every word in a Bloom filter. It
+/// buffers only the few statements and function calls that may change session state, and passes those to a
+/// `CodeReader`.
 struct StatementScanner: Sendable {
+    /// The part of the message that is being scanned: the statement name of a Parse, the SQL text, or
+    /// whatever follows the text.
     private enum Place { case name, text, behind }
+    /// The kind of SQL fragment that is being buffered for a `CodeReader`.
     private enum Excerpt { case none, statement, call }
 
-    /// What a statement does with the session's prepared statements.
+    /// An SQL statement's action on one of the session's prepared statements.
     enum Change: Equatable, Sendable {
         case prepare(StatementKey), execute(StatementKey), deallocate(StatementKey)
     }
 
     private static let verbs: [SQLWord] = ["set", "reset", "show", "load", "do", "create"]
-    /// The rest of such a statement is a name that a driver has made up.
+    /// The first keywords of the statements whose remaining words are not recorded. These words are names of
+    /// savepoints or prepared statements, which drivers generate.
     private static let namingVerbs: [SQLWord] = ["savepoint", "release", "rollback", "deallocate"]
     private static let (prepare, execute): (SQLWord, SQLWord) = ("prepare", "execute")
     private static let deallocate: SQLWord = "deallocate"
 
     var lexer = SQLLexer()
     var words = WordFilter()
-    /// The calls of the current Parse that only a Bind completes.
+    /// The setting-related calls in the current Parse message whose arguments are known only when a Bind
+    /// supplies the parameters.
     private(set) var openCalls: Set<SettingCall> = []
-    /// The prepared statements that the current message runs by EXECUTE.
+    /// The names of the prepared statements that the current message runs with `EXECUTE`.
     private(set) var executed: Set<SQLWord> = []
-    /// Of the current message.
+    /// The `PREPARE`, `EXECUTE` and `DEALLOCATE` statements in the current message, in order.
     private(set) var changes: [Change] = []
     private(set) var statementCount = 0
 
@@ -34,7 +40,8 @@ struct StatementScanner: Sendable {
     private var tokens: [SQLToken] = []
     private var depth = 0
 
-    /// Takes a piece of a Query or a Parse.
+    /// Scans the next piece of a Query or Parse message, and adds the custom settings and hazards that it
+    /// finds to `settings`.
     mutating func take(_ piece: FrameReader.Piece, into settings: inout SettingNames) {
         var offset = 0
         if piece.isFirst {
@@ -60,7 +67,8 @@ struct StatementScanner: Sendable {
         guard excerpt != .none else { return }
         tokens.add(kind, lexer.text)
         depth += tokens.last?.nesting ?? 0
-        // A long value must leave room for the arguments after it.
+        // A string that is too long is discarded instead of being charged to the size limit, so that the
+        // arguments after it can still be read.
         if kind == .unreadString {
             tokens[tokens.count - 1].text = []
         } else {

@@ -1,9 +1,11 @@
-/// The hash of a name in SQL. Where two names share one, a session may end that could have moved.
+/// The hash of a name or keyword in SQL. A hash collision is safe: at worst, the proxy terminates a session
+/// that it could have moved to the next primary.
 struct SQLWord: Hashable, Sendable, ExpressibleByStringLiteral {
     fileprivate let value: UInt64
 
-    /// Postgres cuts names at 63 bytes, and only ASCII is the same in all encodings. Names that differ in a
-    /// long number are one word, since drivers make up such names without end.
+    /// Hashes `name` up to its first non-ASCII byte, because only ASCII is the same in all encodings. At most
+    /// 63 bytes count, because Postgres truncates names to that length. If a name has more than two digits,
+    /// its digits are ignored, because drivers generate an unlimited number of such names.
     init(_ name: [UInt8]) {
         let (basis, prime): (UInt64, UInt64) = (0xCBF2_9CE4_8422_2325, 0x100_0000_01B3)
         var (whole, letters, digits, index) = (basis, basis, 0, 0)
@@ -19,7 +21,8 @@ struct SQLWord: Hashable, Sendable, ExpressibleByStringLiteral {
     init(stringLiteral name: String) { self.init([UInt8](name)) }
 }
 
-/// A Bloom filter of the words that a session has sent. With 1000 words it errs once in 5000 lookups.
+/// A Bloom filter of the words in the SQL that a session has sent. With 1000 words, about one lookup in 5000
+/// is a false positive.
 struct WordFilter: Sendable {
     private static let size = 4096
     private(set) var bytes = [UInt8](repeating: 0, count: size)

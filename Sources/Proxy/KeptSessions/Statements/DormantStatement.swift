@@ -1,24 +1,28 @@
 internal import Platform
 
-/// A prepared statement that a session has brought to another server, where it is parsed at its first use.
-/// Parsing takes locks, which only the client's own transactions may wait for.
+/// A prepared statement of a session that has moved to another server, where the statement has not been
+/// parsed yet. The proxy parses it when the client first uses it, because parsing takes locks, and only the
+/// client's own transactions may wait for locks.
 struct DormantStatement: Equatable, Sendable {
-    /// Holds the statement's name on the server, so that DEALLOCATE and a second PREPARE work. It ends a
-    /// session that runs it unseen by the proxy, as from a function.
+    /// The text of the placeholder (*stand-in*) that is prepared on the new server under the statement's
+    /// name, so that `DEALLOCATE` and a second `PREPARE` behave as before. If the placeholder is executed
+    /// without the proxy noticing, for example from a function, it terminates the session.
     static let standIn = [UInt8](
         "select pg_catalog.pg_terminate_backend(pg_catalog.pg_backend_pid()) "
             + "as \"\(Dialogue.statementName)\", pg_catalog.pg_sleep(1) /* stands in until the first use */")
 
     var name: [UInt8]
-    /// Nil when the statement can't be restored as it was.
+    /// The statement's SQL text, or nil if the statement cannot be restored exactly.
     var text: [UInt8]?
-    /// As in a Parse.
+    /// The parameter types as a Parse message encodes them: a 16-bit count followed by the type OIDs.
     var types: [UInt8]
     var shape = StatementShape()
-    /// The values of `settings` under which the text means what it did; empty if it does under all.
+    /// The values that the parameters in `settings` must have so that the text is parsed as it originally
+    /// was. The array is empty if the text does not depend on those parameters.
     var dialect: [[UInt8]] = []
 
-    /// Parsing it takes no lock, so it needs no stand-in.
+    /// Whether parsing the statement takes no lock. Such a statement is restored at once, without a
+    /// placeholder.
     var isSimple = false
 
     static let settings = Dialect.names + ["client_encoding"]
@@ -29,7 +33,10 @@ struct DormantStatement: Equatable, Sendable {
 }
 
 extension DormantStatement {
-    /// - Parameter isFromSQL: the text is the query string that had the PREPARE.
+    /// Creates the record for a statement that is prepared on the session's current server.
+    ///
+    /// - Parameter isFromSQL: Whether the statement was created by SQL's `PREPARE`. The given text is then
+    ///   the whole query string that contained the `PREPARE`.
     init(_ name: [UInt8], text given: [UInt8], types: [UInt8], isFromSQL: Bool, in transcript: Transcript) {
         self.init(name: name, text: given, types: types)
         let (prepared, record) = (transcript.prepared, transcript.prepared.records[key])
@@ -61,17 +68,19 @@ extension DormantStatement {
     }
 }
 
-/// What a message of the client needs before the server may get it.
+/// Says whether a client message uses a prepared statement that the proxy must restore before it forwards the
+/// message.
 enum StatementUse: Equatable {
     case nothing
-    /// Too little of the message has come to tell.
+    /// Too little of the message has arrived to decide.
     case moreBytes
-    /// - Parameter prefix: the statements that come before this one in the query string.
+    /// The message uses the statement with this key, which has not been restored yet. `prefix` contains the
+    /// SQL that precedes the use in the same query string.
     case statement(StatementKey, prefix: [UInt8] = [])
 }
 
 extension Transcript {
-    /// - Parameter bytes: begin with the message.
+    /// Returns which unrestored prepared statement, if any, the client message at the start of `bytes` uses.
     func use(by bytes: Bytes) -> StatementUse {
         guard !prepared.dormant.isEmpty, flow.client.isBetweenMessages, !isBatchFailed,
             let type = bytes.first.map(Unicode.Scalar.init), "BDPQ".unicodeScalars.contains(type)
@@ -90,7 +99,9 @@ extension Transcript {
         }
     }
 
-    /// A statement that is an EXECUTE takes its types from the other one.
+    /// Returns what must be restored before a Bind or Describe of the statement `key`. If that statement is
+    /// itself an `EXECUTE` of another unrestored statement, the other one comes first, because it determines
+    /// the types.
     private func use(ofNamed key: StatementKey) -> StatementUse {
         guard let statement = prepared.dormant[key] else { return .nothing }
         if case .statement(let inner, _) = use(bySQL: statement.text ?? []) { return .statement(inner) }
@@ -98,7 +109,8 @@ extension Transcript {
     }
 
     private func use(bySQL text: some Collection<UInt8>) -> StatementUse {
-        // Most statements are spared the lexer.
+        // Search for the word "execute" first (the constant is its ASCII bytes), so that most statements need
+        // not be lexed.
         var recent: UInt64 = 0
         let hasVerb = text.contains { byte in
             recent = recent << 8 | UInt64(byte | 0x20)

@@ -1,4 +1,5 @@
-/// The hash of a prepared statement's name. It ignores case, since the lexer does.
+/// The hash of a prepared statement's name, by which the proxy identifies the statement. The hash ignores
+/// case, because `SQLLexer` lowercases all names.
 struct StatementKey: Hashable, Sendable {
     let value: UInt64
 
@@ -6,7 +7,8 @@ struct StatementKey: Hashable, Sendable {
 
     init(value: UInt64) { self.value = value }
 
-    /// - Parameter name: may go on behind a zero byte. Postgres cuts names at 63 bytes.
+    /// Hashes `name` up to its first zero byte. At most 63 bytes count, because Postgres truncates names to
+    /// that length.
     init(_ name: some Sequence<UInt8>) {
         var (hash, count) = (Fingerprint(), 0)
         for byte in name {
@@ -18,22 +20,23 @@ struct StatementKey: Hashable, Sendable {
     }
 }
 
-/// FNV-1a, which is the same in every process.
+/// A 64-bit FNV-1a hash. Unlike Swift's `Hasher`, it gives the same result in every process.
 struct Fingerprint {
     private(set) var value: UInt64 = 0xCBF2_9CE4_8422_2325
 
-    /// Never 0.
+    /// A 32-bit form of the hash, which is never 0.
     var short: UInt32 { UInt32(truncatingIfNeeded: value ^ value >> 32) | 1 }
 
     mutating func add(_ byte: UInt8) { value = (value ^ UInt64(byte)) &* 0x100_0000_01B3 }
 }
 
-/// What a client was told of a prepared statement's types. A hash is 0 if it was told nothing.
+/// Hashes of the parameter types and result columns that the server has described to the client for a
+/// prepared statement. A hash is 0 if the client has received no such description.
 struct StatementShape: Equatable, Sendable {
     var parameters: UInt32 = 0
     var columns: UInt32 = 0
 
-    /// Takes a ParameterDescription, a RowDescription or NoData.
+    /// Updates the matching hash from a ParameterDescription, RowDescription or NoData message.
     mutating func take(_ type: Unicode.Scalar, _ body: Bytes) {
         var (hash, behindName) = (Fingerprint(), 18)
         for (index, byte) in body.enumerated() {
@@ -41,7 +44,8 @@ struct StatementShape: Equatable, Sendable {
                 hash.add(byte)
                 continue
             }
-            // Postgres compares name, type and modifier, and not the column's table or format.
+            // Hash only each column's name, type and type modifier. Postgres compares these when it checks
+            // for a changed result type, and ignores the column's table and format.
             if behindName == 18 || (6..<16).contains(behindName) { hash.add(byte) }
             if behindName < 18 { behindName += 1 } else if byte == 0 { behindName = 0 }
         }
@@ -49,43 +53,50 @@ struct StatementShape: Equatable, Sendable {
     }
 }
 
-/// The settings by which Postgres turns the text of a statement into constants. It reports all of them.
+/// The values of the settings that affect how Postgres parses the constants in a statement. Postgres reports
+/// each of these settings to the client in ParameterStatus messages.
 struct Dialect: Equatable, Sendable {
     static let names = ["TimeZone", "DateStyle", "IntervalStyle", "standard_conforming_strings"]
 
-    /// In the order of `names`, with zero bytes between them.
+    /// The settings' values in the order of `names`, separated by zero bytes.
     let values: [UInt8]
 }
 
-/// What Postgres does not show of a session's prepared statements, as the messages that pass tell it
-/// (docs/internals/sessions.md: Prepared statements).
+/// The facts about a session's prepared statements that Postgres does not show, and that the proxy collects
+/// from the messages that it relays (docs/internals/sessions.md: Prepared statements). A *batch* is the
+/// messages that one ReadyForQuery answers.
 struct PreparedStatements: Sendable {
+    /// What the proxy has observed about one prepared statement.
     struct Record: Equatable, Sendable {
         static let uncertain = UInt16.max
 
         var shape = StatementShape()
-        /// An index of `dialects`.
+        /// The index in `dialects` of the settings under which the statement was parsed, or `uncertain` if
+        /// those settings are not known.
         var dialect: UInt16
-        /// The batch that has prepared it.
+        /// The sequence number of the batch that prepared the statement.
         var batch: UInt32
     }
 
     var records: [StatementKey: Record] = [:]
     var dialects: [Dialect] = []
-    /// There were more statements than the limit.
+    /// Whether the session has prepared more statements than `Limit.statements`, so that some are not
+    /// recorded.
     var isIncomplete = false
-    /// Since a move the server has only a stand-in for each of these.
+    /// The statements that have not been restored since the session moved to another server. The server has
+    /// only a placeholder for each named one.
     var dormant: [StatementKey: DormantStatement] = [:]
 
-    /// How many batches are answered.
+    /// The sequence number of the oldest batch that the server has not answered yet.
     private var answered: UInt32 = 1
     private var dialect = Dialect(values: [])
     private var dialectIndex: UInt16?
     private var lastBind = (portal: StatementKey.unnamed, statement: StatementKey.unnamed)
-    /// The requests that a description will answer, and which statement it is of.
+    /// The client's requests whose description (of parameters or rows) has not arrived yet, oldest first.
+    /// Each has its batch number and the statement that it describes, which is nil if unknown.
     private var describes: ArraySlice<(batch: UInt32, statement: StatementKey?)> = []
 
-    /// The session is on a new server, which has these statements and no others.
+    /// Records that the session has moved to a new server, where it has exactly these `statements`.
     mutating func arrived(with statements: [DormantStatement]) {
         let keys = Set(statements.map(\.key))
         records = records.filter { keys.contains($0.key) }
@@ -94,9 +105,10 @@ struct PreparedStatements: Sendable {
 
     // MARK: The client
 
-    /// Takes the beginning of a Parse, Bind, Describe or Close.
+    /// Records a client's Parse, Bind, Describe or Close message. `body` need only contain the names at the
+    /// start of the message.
     ///
-    /// - Parameter ahead: how many unanswered batches precede the message.
+    /// - Parameter ahead: The number of unanswered batches that precede the message.
     mutating func take(client type: Unicode.Scalar, _ body: Bytes, ahead: Int) {
         let isOfStatement = body.first == UInt8(ascii: "S")
         switch type {
@@ -113,8 +125,9 @@ struct PreparedStatements: Sendable {
         }
     }
 
-    /// Takes what the SQL of a Query or a Parse does. That may yet fail, so a dormant statement stays until
-    /// the server is seen to lack its stand-in.
+    /// Records the `PREPARE`, `EXECUTE` and `DEALLOCATE` statements that `scanner` found in a Query or Parse
+    /// message. Those statements may still fail, so an entry stays in `dormant` until the proxy sees that the
+    /// server no longer has its placeholder.
     mutating func take(_ scanner: StatementScanner, isQuery: Bool, ahead: Int, isAborted: Bool) {
         for change in scanner.changes {
             switch change {
@@ -156,7 +169,8 @@ struct PreparedStatements: Sendable {
         records[key]?.shape.take(type, body)
     }
 
-    /// Takes the tag of a CommandComplete.
+    /// Handles the command tag of a CommandComplete message. After `DISCARD ALL` or `DEALLOCATE ALL`, the
+    /// named statements that were prepared earlier are forgotten.
     mutating func take(tag: Bytes) {
         guard ["DISCARD ALL\0", "DEALLOCATE ALL\0"].contains(where: { tag.elementsEqual($0.utf8) }) else {
             return
@@ -170,8 +184,11 @@ struct PreparedStatements: Sendable {
         while let first = describes.first, !isUnanswered(first.batch) { describes.removeFirst() }
     }
 
-    /// - Parameter isChange: Postgres reports a change only at the end of the batch, so the statements that
-    ///   were sent meanwhile may have been read either way.
+    /// Records the settings under which the server parses statements from now on.
+    ///
+    /// - Parameter isChange: Whether a setting has changed, rather than being reported for the first time.
+    ///   Postgres reports a change only at the end of the batch, so the statements in unanswered batches may
+    ///   have been parsed under either value, and are marked as uncertain.
     mutating func follow(_ new: Dialect, isChange: Bool) {
         (dialect, dialectIndex) = (new, nil)
         guard isChange else { return }

@@ -1,21 +1,32 @@
 internal import Platform
 
-/// Parses a `DormantStatement` just before the client's message that uses it, in the same transaction
-/// (docs/internals/sessions.md: Prepared statements). An error leaves the server as that message would have.
+/// Restores one prepared statement after its session has moved to another server (docs/internals/sessions.md:
+/// Prepared statements). Until then, the server has only a placeholder (*stand-in*) under the statement's
+/// name.
+///
+/// The proxy parses the statement just before it forwards the client message that uses it, and in the same
+/// transaction. An error therefore leaves the server in the same state as if the client's message had failed.
 struct StatementRestoration {
+    /// What the caller must do after the server has answered one round trip.
     enum Outcome: Equatable {
         case request([UInt8])
-        /// The server has the statement, or another one that the client has given its name.
+        /// The restoration is complete. The server has either the restored statement, or a newer statement
+        /// that the client has prepared under the same name.
         case done
-        /// The client's batch has failed with this error.
+        /// The restoration failed, and the client must receive this error as the result of its own messages.
         case failed(Frame)
     }
 
+    /// The round trip that is in progress. `check` finds out whether the stand-in still exists, `trial`
+    /// parses the text under another name, `refusal` provokes an error because the result columns have
+    /// changed, and `last` replaces the stand-in and cleans up.
     private enum Round { case check, trial, refusal, last }
 
-    /// Neither is the client's unnamed one.
+    /// The name of the proxy's own statement and portal. Both are named, so that the client's unnamed
+    /// statement and portal are preserved.
     private static let own = [UInt8](Dialogue.statementName)
-    /// Drivers know it by its routine, and prepare the statement anew.
+    /// The error that Postgres sends when a prepared statement's result type has changed. Drivers recognize
+    /// it by its routine name, and then prepare the statement again.
     private static let changedResult = Frame(
         "E",
         [UInt8](
@@ -23,19 +34,26 @@ struct StatementRestoration {
 
     let statement: DormantStatement
     var collector = FrameCollector()
-    /// Nobody else has begun a batch, so this one may end it.
+    /// Whether the client has no extended-protocol messages that still await their Sync. Only then may the
+    /// restoration end with a Sync of its own.
     private let ownsBatch: Bool
-    /// What undoes the settings that were taken from the beginning of the query string.
+    /// The statements that undo the settings that were temporarily applied from the start of the client's
+    /// query string.
     private var epilogue: [String] = []
     private var round = Round.check
     private var request: [UInt8] = []
-    /// A round is over with its last CloseComplete.
+    /// The number of CloseComplete messages that are still expected. The last one ends the current round
+    /// trip.
     private var closes = 0
     private var isStandIn: Bool
     private var found = StatementShape()
     private var settings: [[UInt8]?] = []
 
-    /// - Parameter prefix: see `StatementUse`. Its settings are tried out, since the statement may need them.
+    /// Prepares the first round trip of the restoration.
+    ///
+    /// - Parameter prefix: The SQL that precedes the statement's use in the client's query string (see
+    ///   `StatementUse`). Any settings that it makes are applied temporarily, because parsing the statement
+    ///   may depend on them.
     init(_ statement: DormantStatement, after prefix: [UInt8], in transcript: Transcript)
         throws(SessionObstacle)
     {
@@ -61,11 +79,14 @@ struct StatementRestoration {
 
     mutating func begin() -> [UInt8] { finish(.check) }
 
-    /// - Returns: nil while the round's answer is not complete.
+    /// Handles one message from the server. Returns nil while the answer to the current round trip is
+    /// incomplete.
     mutating func take(_ frame: Frame) throws(SessionObstacle) -> Outcome? {
         switch frame.type {
         case "E":
-            // The client would take it for the error of its first statement, or the stand-in is gone.
+            // In two cases the error cannot be passed on, so the session is terminated. If earlier statements
+            // precede this one in the query string, the client would attribute the error to the first of
+            // them. In the last round trip, the stand-in may already have been removed.
             guard epilogue.isEmpty, round != .last else { throw .statement }
             return .failed(round == .refusal && frame.field("C") == "26000" ? Self.changedResult : frame)
         case "D" where round == .check: settings = frame.values()
@@ -81,7 +102,8 @@ struct StatementRestoration {
         return nil
     }
 
-    /// Whether the statement is the one that the session has brought.
+    /// Whether the statement on the server is the one from before the move. It is false if the client has
+    /// replaced the stand-in with a statement of its own.
     var isRestored: Bool { isStandIn }
 
     private mutating func nextRound() throws(SessionObstacle) -> Outcome {
@@ -89,7 +111,7 @@ struct StatementRestoration {
         switch round {
         case .check where isStandIn:
             change(to: statement.dialect)
-            // Under another name, so that a failure leaves the stand-in.
+            // Parse the text under another name first, so that the stand-in survives if parsing fails.
             closeOwn()
             request += statement.parse(text, as: Self.own).bytes
             describe(Self.own)
@@ -98,7 +120,8 @@ struct StatementRestoration {
         case .trial:
             guard [0, found.parameters].contains(statement.shape.parameters) else { throw .statement }
             guard [0, found.columns].contains(statement.shape.columns) else {
-                // Any error will do.
+                // The result columns have changed. Describing the proxy's closed statement makes the server
+                // fail the batch, and the proxy replaces that error with `changedResult`.
                 describe(Self.own)
                 return .request(finish(.refusal))
             }
@@ -113,7 +136,8 @@ struct StatementRestoration {
 
     // MARK: Requests
 
-    /// Of the settings in which the statement differs from the session.
+    /// Adds requests that set parameters to `values` for the current transaction. Only those parameters are
+    /// set in which the statement's original values differ from the session's.
     private mutating func change(to values: [[UInt8]]) {
         for index in statement.dialect.indices
         where index < min(settings.count, values.count) && settings[index] != statement.dialect[index] {
