@@ -2,7 +2,7 @@ internal import Platform
 internal import Supervision
 internal import Synchronization
 
-/// Brings named segments from a repository into a pg_wal, several at a time.
+/// Fetches WAL segments from a pgBackRest repository into a `pg_wal` directory, several segments in parallel.
 struct ArchiveReader {
     let tool: PgBackRest
     let cancellation: Cancellation
@@ -10,7 +10,8 @@ struct ArchiveReader {
     private static let workers = 4
     private static let timeout = Duration.seconds(300)
 
-    /// Gives `body` a reader with a settings file of its own, which is gone afterwards.
+    /// Calls `body` with a reader for the repository of `policy`. The reader uses a temporary pgBackRest
+    /// settings file, which is removed afterwards.
     static func with<Value>(
         _ policy: BackupPolicy, at instance: PostgresInstance, _ cancellation: Cancellation,
         _ body: (ArchiveReader) throws -> Value
@@ -25,12 +26,15 @@ struct ArchiveReader {
         return try result.get()
     }
 
-    /// Installs the segments in their order, each whole and durably, up to the first that does not come.
+    /// Fetches the segments `names`, and installs them in `pg_wal` in that order, up to the first segment
+    /// that can't be fetched. Each segment is complete and flushed to disk before it gets its final name.
     ///
-    /// - Returns: how many are installed, and why the next is not.
+    /// - Returns: The number of installed segments, and the reason why the next segment could not be fetched.
+    ///   The reason is nil if all segments were installed.
     func fetch(_ names: [String], into dataDirectory: String) throws -> (count: Int, failure: String?) {
         let wal = WALDirectory(dataDirectory).path
-        // Postgres removes leftovers of such names.
+        // The temporary files are named `xlogtemp.*`, because Postgres removes such files if the agent leaves
+        // them behind.
         let staged = names.indices.map { "\(wal)/xlogtemp.0\($0)" }
         let turn = Turn()
         let threads = try (0..<min(Self.workers, names.count)).map { _ in
@@ -54,12 +58,16 @@ struct ArchiveReader {
         return (count, first?.value)
     }
 
+    /// The state that the worker threads share: the index of the next segment to fetch, and the error
+    /// messages by segment index.
     private final class Turn: Sendable {
         let next = Atomic(0)
         let failures = Mutex<[Int: String]>([:])
     }
 
-    /// - Returns: the failure.
+    /// Fetches the segment `name` to `path`, and flushes the file to disk.
+    ///
+    /// - Returns: The error message; nil on success.
     private func get(_ name: String, as path: String, _ dataDirectory: String) -> String? {
         let words = [PgBackRest.shortTimeoutOption, "--pg1-path=\(dataDirectory)", "archive-get", name, path]
         do {

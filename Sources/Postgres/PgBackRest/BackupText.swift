@@ -1,8 +1,8 @@
 internal import Platform
 
-/// How the times of backups are written for people.
+/// Formats the times of backups for display.
 public enum BackupText {
-    /// `2026-12-18 14:00:00`, in UTC.
+    /// Formats a time, given in seconds since 1970, in UTC and in the form `2026-12-18 14:00:00`.
     public static func time(_ seconds: Int64) -> String {
         String(WallClock.iso8601((seconds, 0)).prefix(19)).replacing("T", with: " ")
     }

@@ -2,25 +2,30 @@ internal import Glibc
 internal import Platform
 public import Supervision
 
-/// Runs pgBackRest on one repository (docs/internals/backup.md). Every call blocks.
+/// Runs pgBackRest commands on one backup repository (docs/internals/backup.md). Every call blocks the
+/// calling thread.
 ///
-/// All options are in a file of mode 0600, so that no key or passphrase appears among the arguments. Nothing
-/// else has a say: pgBackRest skips /etc/pgbackrest when it is given a file, and it gets no `PGBACKREST_*`.
+/// The repository's options are in a settings file with mode 0600, so that no key or passphrase appears on a
+/// command line. No other configuration applies: pgBackRest ignores /etc/pgbackrest when it is given a
+/// settings file, and it is run without any `PGBACKREST_*` environment variables.
 public struct PgBackRest: Sendable {
     public let instance: PostgresInstance
     public let stanza: String
-    /// Holds the settings file and pgBackRest's locks.
+    /// The directory that holds pgBackRest's settings file and its lock files.
     package let directory: String
 
+    /// Creates a runner whose settings file is in `directory`.
+    ///
     /// - Parameters:
-    ///   - stanza: empty for commands that need none.
-    ///   - directory: nil for the cluster's repository, whose files the agent keeps up to date.
+    ///   - stanza: The name of the pgBackRest stanza. It may be empty for commands that need no stanza.
+    ///   - directory: Nil selects the directory for the cluster's first repository, whose settings file the
+    ///     agent keeps up to date.
     public init(_ instance: PostgresInstance, stanza: String, directory: String? = nil) {
         (self.instance, self.stanza) = (instance, stanza)
         self.directory = directory ?? instance.runtimeDirectory + "/pgbackrest"
     }
 
-    /// For one of the cluster's repositories.
+    /// Creates a runner for the cluster's first or second repository, depending on `rank`.
     public init(_ instance: PostgresInstance, stanza: String, rank: RepositoryRank) {
         let directory = rank == .first ? nil : instance.runtimeDirectory + "/pgbackrest-second"
         self.init(instance, stanza: stanza, directory: directory)
@@ -29,7 +34,8 @@ public struct PgBackRest: Sendable {
     package var settingsFile: String { directory + "/pgbackrest.conf" }
     private var authorityFile: String { directory + "/ca.crt" }
 
-    /// The program that `pgbackrest_program` names, or else the first one in the usual places.
+    /// The path of the pgBackRest executable. It is the value of the setting `pgbackrest_program`, if that is
+    /// set. Otherwise it is the first `pgbackrest` in Postgres' bin directory, `PATH` or /usr/local/bin.
     package var program: String {
         if let named = instance.backupProgram { return named }
         let path = ChildProcess.ownEnvironment["PATH"]?.split(separator: ":").map(String.init) ?? []
@@ -41,14 +47,16 @@ public struct PgBackRest: Sendable {
         ["--config=\(settingsFile)"] + (stanza.isEmpty ? [] : ["--stanza=\(stanza)"])
     }
 
-    /// The beginning of a command for Postgres' `archive_command` or `restore_command`.
+    /// The shell command that runs pgBackRest with this repository's settings, escaped for use in
+    /// `archive_command` or `restore_command`. The caller appends the subcommand and its arguments.
     package var shellCommand: String { shellWords.replacing("%", with: "%%") }
 
     var shellWords: String {
         "/usr/bin/env -i " + ([program] + commonArguments).map(\.shellQuoted).joined(separator: " ")
     }
 
-    /// One command serves both of the cluster's repositories.
+    /// The value for Postgres' `archive_command`. It is the same for both of the cluster's repositories,
+    /// because one script pushes WAL to both.
     package var archiveCommand: String { instance.pushScript.archiveCommand }
 
     public func write(_ policy: BackupPolicy) throws {
@@ -83,7 +91,8 @@ public struct PgBackRest: Sendable {
         if !repository.secrets.isEmpty {
             text += try Self.lines(repository.secrets, after: Self.secretsHeading)
         }
-        // A backup leaves half of the cores to Postgres. Pushes of WAL mostly wait for the repository.
+        // A backup uses only half of the CPU cores, and leaves the rest to Postgres. Archiving may use more
+        // processes than there are cores, because they mostly wait for the repository.
         let cores = max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN)))
         let shares = [("backup", max(1, cores / 2)), ("restore", cores), ("archive-push", max(4, cores))]
         for (command, workers) in shares where repository["process-max"] == nil {
@@ -111,7 +120,9 @@ public struct PgBackRest: Sendable {
         try "\n" + lines(options, after: "[\(name)]")
     }
 
-    /// pgBackRest knows no quoting: a value is the rest of its line, `#` and `=` included.
+    /// Formats options as `name=value` lines below `heading`. pgBackRest has no quoting: a value is the rest
+    /// of its line, including any `#` or `=`. An option with a line break or another control character is
+    /// therefore rejected.
     private static func lines(_ options: [BackupRepository.Option], after heading: String) throws(BackupError)
         -> String
     {
@@ -124,7 +135,8 @@ public struct PgBackRest: Sendable {
         return lines.joined(separator: "\n") + "\n"
     }
 
-    /// Removes the settings file with its secrets.
+    /// Stops any running `archive-push` processes, and removes the directory with the settings file, which
+    /// contains secrets.
     public func forget() throws {
         try PushScript(self).endWorkers()
         if Files.exists(directory) { try Files.removeTree(directory) }
@@ -139,32 +151,35 @@ public struct PgBackRest: Sendable {
         ]
     }
 
-    /// The most output that is read, enough for the names of a million WAL segments.
+    /// The limit, in bytes, on the captured standard output of a command. It is enough for the names of a
+    /// million WAL segments.
     private static let mostOutput = 128 << 20
     private static let mostWorkers = 8
 
-    /// The options keep the operator's timeouts from ending the session of a backup.
+    /// The environment in which pgBackRest runs. `PGOPTIONS` carries the agent's session options, so that
+    /// timeouts that the operator has configured do not terminate the session of a backup.
     private var environment: [String: String] {
         [
             "LC_ALL": "C", "PATH": "/usr/bin:/bin", "PGOPTIONS": instance.localParameters["options"] ?? "",
-            // Labels of backups are in local time, and must grow from member to member and all year.
+            // pgBackRest labels backups with the local time. With UTC, the labels keep increasing whichever
+            // member takes the backup, and across daylight saving changes.
             "TZ": "UTC",
         ]
     }
 
-    /// Runs a command to its end, and kills it when this thread ends.
+    /// Runs a pgBackRest command and waits for it to exit. The process is killed if the calling thread exits.
     ///
     /// - Parameters:
-    ///   - isWanted: asked ten times a second; pgBackRest is killed when it says no.
-    ///   - onLine: gets each line of the standard output as it comes.
-    /// - Returns: the standard output.
+    ///   - isWanted: Is called ten times a second. If it returns false, pgBackRest is killed.
+    ///   - onLine: Is called with each line of the standard output as the line arrives.
+    /// - Returns: The standard output, followed by the standard error if `withWarnings` is true.
     @discardableResult
     public func run(
         _ arguments: [String], within limit: Duration?, withWarnings: Bool = false,
         isWanted: () -> Bool = { true },
         onLine: ((String) -> Void)? = nil
     ) throws(BackupError) -> String {
-        // `version` refuses all options.
+        // `pgbackrest version` rejects all options, so it is run without the common ones.
         let words = arguments == ["version"] ? arguments : commonArguments + arguments
         let isBulk = arguments.contains("backup") || arguments.contains("restore")
         let deadline = limit.map(Deadline.after) ?? .never
@@ -192,18 +207,24 @@ public struct PgBackRest: Sendable {
         throw BackupError(failure.description + log, status: failure.status)
     }
 
-    /// Takes away the agent's protection from the OOM killer, and lets Postgres go before bulk work. Workers
-    /// inherit both. Either fails only for a program that has ended, or that stands lower already.
+    /// Removes the protection from the OOM killer that pgBackRest inherits from the agent. For a backup or
+    /// restore (`isBulk`), it also lowers the CPU priority in favour of Postgres. pgBackRest's worker
+    /// processes inherit both changes.
+    ///
+    /// Errors are ignored. They occur only if the process has already exited or already has a lower priority.
     private static func lower(_ child: ChildProcess, isBulk: Bool) {
         try? Files.overwrite("/proc/\(child.pid)/oom_score_adj", Array("0".utf8))
         if isBulk { setpriority(Int32(PRIO_PGRP.rawValue), id_t(child.pid), 10) }
     }
 
-    /// An S3 server may quote the key in its refusal, and pgBackRest prints that.
+    /// Replaces the repository's secrets in `text` with `<hidden>`. An S3 server may quote the access key in
+    /// an error response, and pgBackRest prints that response.
     func withoutSecrets(_ text: String) -> String {
         let lines = (try? Files.readText(settingsFile))?.split(separator: "\n") ?? []
         let options = lines.drop { $0 != Self.secretsHeading }.prefix { !$0.hasPrefix("[") }
-        // An option file may also have words like `y`, which are in every text.
+        // The secrets section may also hold ordinary options from the operator's option file, with short
+        // values such as `y` that occur in any text. So a short value is hidden only if its option is known
+        // to be secret.
         let secrets = options.compactMap { line -> String? in
             let parts = line.utf8.split(separator: UInt8(ascii: "="), maxSplits: 1)
                 .map { String(decoding: $0, as: UTF8.self) }
@@ -215,16 +236,17 @@ public struct PgBackRest: Sendable {
 }
 
 extension BackupRepository.Option {
-    /// pgBackRest refuses a path with `//`.
+    /// Creates an option whose value is a path, with repeated slashes removed. pgBackRest rejects a path that
+    /// contains `//`.
     fileprivate static func path(_ name: String, _ path: String) -> Self {
         Self(name, "/" + path.split(separator: "/").joined(separator: "/"))
     }
 }
 
-/// Why pgBackRest, or the work around it, failed.
+/// An error from pgBackRest, or from the agent's own work on a backup or restore.
 public struct BackupError: Error, CustomStringConvertible, Sendable {
     public let description: String
-    /// pgBackRest's exit status, where it ended by itself.
+    /// pgBackRest's exit status; nil if pgBackRest was killed or the error did not come from pgBackRest.
     public let status: Int32?
 
     public init(_ description: String, status: Int32? = nil) {
@@ -233,12 +255,14 @@ public struct BackupError: Error, CustomStringConvertible, Sendable {
 
     init(_ exit: ChildProcess.Exit, said: String) {
         let all = said.split(whereSeparator: \.isNewline).map { line in
-            // It quotes files that it can't read, encrypted ones too.
+            // pgBackRest quotes the contents of files that it can't parse, including encrypted files. So each
+            // line is cut at its first unprintable character.
             let legible = line.unicodeScalars.prefix { $0.value >= 0x20 && $0 != "\u{FFFD}" }.prefix(400)
             return String(String.UnicodeScalarView(legible)).split(separator: " ").joined(separator: " ")
         }
         let error = all.drop { !$0.contains("ERROR:") }
-        // The answer of an S3 server stands after the request's and its own headers.
+        // An S3 server's error code appears only after the request and response headers, which are cut off
+        // below. So the code is extracted separately.
         let code = error.lazy.compactMap { $0.firstMatch(of: #/<Code>(\w+)</Code>/#) }.first.map {
             String($0.1)
         }

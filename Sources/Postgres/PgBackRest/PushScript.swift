@@ -2,24 +2,29 @@ internal import Glibc
 package import Platform
 internal import Supervision
 
-/// The script that is Postgres' `archive_command` while the cluster has a repository
-/// (docs/internals/archive.md: Pushing WAL).
+/// Generates the shell script that serves as Postgres' `archive_command` while the cluster has a backup
+/// repository (docs/internals/archive.md: Pushing WAL).
 ///
-/// It pushes a lone segment directly, and a queue in parallel by pgBackRest's asynchronous mode. Either way
-/// it succeeds only for a segment that is in the repository.
+/// If only one segment is waiting, the script pushes it directly. If several are waiting, the script uses
+/// pgBackRest's asynchronous mode, which pushes them in parallel. In both cases the script succeeds only once
+/// the requested segment is in the repository.
 package struct PushScript {
     private let tool: PgBackRest
 
     package init(_ tool: PgBackRest) { self.tool = tool }
 
     private var path: String { tool.directory + "/pgbackrest.sh" }
-    /// With two repositories each has such a script, and the one at `path` calls both.
+    /// The file name of the script that pushes to a single repository when the cluster has two. Each
+    /// repository has such a script, and the main script at `path` calls both.
     private static let ownName = "own.sh"
-    /// The script makes this file when only the other repository took a segment.
+    /// The name of the marker file that the script creates in a repository's local directory when a push to
+    /// that repository failed but the push to the other repository succeeded.
     private static let skipName = "skipped"
-    /// No repository holds the other up for longer.
+    /// The command prefix that kills a push after 70 seconds. It is used with two repositories, so that a
+    /// hanging repository can't delay archiving to the other one for longer.
     private static let timeout = "/usr/bin/timeout --foreground --signal=KILL 70 "
-    /// Holds the results of the asynchronous mode, which Postgres has yet to ask for.
+    /// pgBackRest's spool directory. It holds the results of asynchronous pushes until Postgres asks to
+    /// archive those segments.
     private var spool: String { tool.directory + "/archive" }
     private var logFile: String {
         let name = tool.directory.hasSuffix("-second") ? "archive-push-second" : "archive-push"
@@ -30,7 +35,8 @@ package struct PushScript {
         "/bin/sh \(path.shellQuoted.replacing("%", with: "%%")) archive-push %p"
     }
 
-    /// Whether WAL goes to the other repository only, until `resume`.
+    /// Whether the script skips this repository after a failed push, so that WAL goes only to the other
+    /// repository. Calling `resume` ends the skipping.
     package var isSkipped: Bool { Files.exists("\(tool.directory)/\(Self.skipName)") }
 
     package func resume() throws(SystemError) {
@@ -39,7 +45,8 @@ package struct PushScript {
 
     package func write() throws { try write(to: path, runner: "") }
 
-    /// A segment counts as archived when one repository has it.
+    /// Writes the scripts for a cluster with two repositories. The main script reports a segment as archived
+    /// if at least one repository has the segment.
     func write(beside second: PgBackRest) throws {
         for tool in [tool, second] {
             try PushScript(tool).write(to: "\(tool.directory)/\(Self.ownName)", runner: Self.timeout)
@@ -69,7 +76,11 @@ package struct PushScript {
         try Files.replaceIfDifferent(path, text)
     }
 
-    /// While the asynchronous process holds its lock it may be at the same file, so no push is direct.
+    /// Writes the script that pushes to this one repository, with the command prefix `runner` in front of
+    /// pgBackRest.
+    ///
+    /// The script never pushes directly while pgBackRest's asynchronous process holds its lock, because that
+    /// process may be pushing the same file.
     private func write(to path: String, runner: String) throws {
         try Files.makeDirectory(Files.directory(of: logFile))
         let text = """
@@ -92,7 +103,8 @@ package struct PushScript {
         try Files.replaceIfDifferent(path, text)
     }
 
-    /// pgBackRest's error in the last push that failed; nil when none is kept.
+    /// pgBackRest's error message from the last failed push, with advice for known causes; nil if no error
+    /// has been saved.
     package var lastError: String? {
         guard let said = try? Files.readText(logFile), !said.allSatisfy(\.isWhitespace) else { return nil }
         var advice = ""
@@ -110,8 +122,12 @@ package struct PushScript {
         return "\(shown)\(advice) (log: \(logFile))"
     }
 
-    /// Ends the asynchronous processes, which outlive Postgres, and forgets their results. They must not read
-    /// WAL that a rewind rewrites, and a name may mean other WAL after an upgrade.
+    /// Kills pgBackRest's `archive-push` processes for this repository, and deletes their locks and spooled
+    /// results.
+    ///
+    /// The asynchronous processes keep running after Postgres has stopped. They must not read WAL that
+    /// pg_rewind is rewriting. Their results must not be reused either, because after a major upgrade the
+    /// same segment name can refer to different WAL.
     func endWorkers() throws {
         let names = Files.isDirectory(tool.directory) ? try Files.list(tool.directory) : []
         let locks = names.filter { $0.contains("-archive") && $0.hasSuffix(".lock") }
@@ -121,7 +137,8 @@ package struct PushScript {
                 let command = words.first(where: { $0.hasPrefix("archive-push") }),
                 let entry = ProcessTable.entry(pid), let process = try ProcessHandle(entry)
             else { continue }
-            // The one that Postgres waits for exits with an error, and is run again.
+            // The foreground process, which Postgres' archiver is waiting for, gets SIGTERM. It then exits
+            // with an error, and Postgres retries the push.
             try process.signal(command == "archive-push" ? SIGTERM : SIGKILL)
             _ = process.waitUntilGone(until: .after(.seconds(1)))
         }
@@ -130,7 +147,8 @@ package struct PushScript {
 }
 
 extension PostgresInstance {
-    /// Of the cluster's repository, for what needs no stanza.
+    /// The push script of the cluster's first repository. It has no stanza name, and so is suitable only for
+    /// uses that need none, such as reading `lastError`.
     var pushScript: PushScript { PushScript(PgBackRest(self, stanza: "")) }
 
     func endArchiveWorkers() throws {

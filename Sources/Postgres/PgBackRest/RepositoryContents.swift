@@ -1,7 +1,9 @@
 public import Supervision
 
+/// Lists the stanzas of a backup repository, and checks the installed pgBackRest's version and options.
 extension PgBackRest {
-    /// A command that only looks at the repository gives up on a silent server after 15 s.
+    /// The pgBackRest option that makes a command give up on an unresponsive server after 15 seconds. It is
+    /// used for commands that transfer little data.
     package static let shortTimeoutOption = "--io-timeout=15"
     package static let trialStanzaPrefix = "matriarch-trial-"
     package static let briefLimit = Duration.seconds(30)
@@ -9,12 +11,15 @@ extension PgBackRest {
         ". Possible cause: the repository is empty. If its disk is not mounted, mount it. Otherwise run "
         + "`matriarch backup configure` again with the same location to initialize the repository"
 
-    /// The stanzas in the repository, one for each cluster. The own stanza may be empty; `write` comes first.
+    /// Returns the names of the stanzas in the repository, one for each cluster, without the temporary
+    /// stanzas of repository tests. The settings file must have been created with `write` first, but the
+    /// property `stanza` may be empty.
     public func stanzas() throws(BackupError) -> [String] {
         try allStanzas().filter { !$0.hasPrefix(PgBackRest.trialStanzaPrefix) }
     }
 
-    /// With those of trials.
+    /// Returns the names of all stanzas in the repository, including the temporary stanzas that are created
+    /// to test a repository.
     package func allStanzas() throws(BackupError) -> [String] {
         var names: Set<String> = []
         for part in ["archive", "backup"] {
@@ -24,7 +29,9 @@ extension PgBackRest {
         return names.sorted()
     }
 
-    /// Reads `DETAIL: restore file base/5/2615 (8KB, 32.97%) checksum 0508…`.
+    /// Extracts the progress of a restore, as a fraction from 0 to 1, from a pgBackRest log line such as
+    /// `DETAIL: restore file base/5/2615 (8KB, 32.97%) checksum 0508…`. It returns nil for a line without a
+    /// percentage.
     package static func restoredShare(in line: String) -> Double? {
         let bytes = line.utf8
         guard let end = bytes.lastIndex(of: UInt8(ascii: "%")),
@@ -35,7 +42,8 @@ extension PgBackRest {
         return percent / 100
     }
 
-    /// pgBackRest only warns of an option in its settings file that it does not know.
+    /// Throws if the settings file contains an option that this version of pgBackRest does not accept.
+    /// pgBackRest itself only prints a warning about such an option.
     package func checkOptions() throws(BackupError) {
         let said = try run(["start"], within: Self.briefLimit, withWarnings: true)
         guard let unknown = said.firstMatch(of: #/configuration file contains [^']*option '([^']*)'/#) else {
@@ -45,13 +53,16 @@ extension PgBackRest {
             "this version of pgBackRest does not accept the option \(unknown.1) in a settings file")
     }
 
-    /// The first release of pgBackRest that knows each major version of PostgreSQL. Bundles came with 2.39.
-    /// For 19 it is the first that was tested; 2.59 knows its betas.
+    /// The oldest usable pgBackRest release for each PostgreSQL major version, which is normally the first
+    /// release that supports that version. The minimum is 2.39, which introduced file bundling. For
+    /// PostgreSQL 19, the entry is the first release that was tested; 2.59 supports the betas of 19.
     private static let leastRelease = [
         14: [2, 39], 15: [2, 41], 16: [2, 46], 17: [2, 53, 1], 18: [2, 55], 19: [2, 60],
     ]
 
-    /// - Throws: when pgBackRest is missing or too old for the local Postgres, with the way to get it.
+    /// Checks that pgBackRest is installed and supports the local Postgres version.
+    ///
+    /// - Throws: An error with installation advice if pgBackRest is missing or too old.
     public func checkVersion() throws(BackupError) {
         let major = instance.version.major
         let least = Self.leastRelease[min(major, PostgresVersion.supported.upperBound)] ?? [2, 39]
@@ -64,7 +75,8 @@ extension PgBackRest {
         throw BackupError("\(found.name) (\(program)) is too old for PostgreSQL \(major): \(advice)")
     }
 
-    /// From 2.60 on, `restore` and `expire` fail for a backup with damaged pages unless they get these.
+    /// Returns the options that let `restore` and `expire` work on a backup that has pages with checksum
+    /// errors. From pgBackRest 2.60 on, these commands fail without the options. Older releases need none.
     package func optionsToAcceptDamage() throws(BackupError) -> [String] {
         try release().numbers.lexicographicallyPrecedes([2, 60]) ? [] : ["--no-checksum-page-error"]
     }
@@ -79,9 +91,11 @@ extension PgBackRest {
 }
 
 extension BackupError {
-    /// The error with its likely cause in front, in the words of the flags.
+    /// Returns this error with its likely cause in plain words, referring to the flags of the `matriarch`
+    /// command where they help. An unrecognized error is returned unchanged.
     public func explained(for repository: BackupRepository) -> BackupError {
-        // What a wrong passphrase decrypts may fail as a settings file before it fails as a cipher.
+        // With a wrong passphrase, a repository's info file decrypts to garbage. pgBackRest may then report a
+        // syntax error in that file instead of a decryption error.
         let isGarbled = repository.isEncrypted && description.contains("key/value found outside of section")
         if isGarbled || description.contains("was the repo encrypted?") || description.contains("Salted__") {
             let cause =

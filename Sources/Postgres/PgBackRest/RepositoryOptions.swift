@@ -1,7 +1,8 @@
 public import Supervision
 
+/// Interprets the pgBackRest options that are stored for a backup repository.
 extension BackupRepository {
-    /// The names of pgBackRest's options.
+    /// The names of the pgBackRest options that Matriarch reads or sets.
     public enum Name {
         public static let endpoint = "repo1-s3-endpoint"
         public static let port = "repo1-storage-port"
@@ -15,14 +16,16 @@ extension BackupRepository {
         package static let ofCipher = [cipher, passphrase]
         public static let type = "repo1-type"
         public static let keyType = "repo1-s3-key-type"
-        /// Those that pgBackRest itself refuses on a command line.
+        /// The names of the options whose values are secret. pgBackRest itself refuses these options on a
+        /// command line.
         package static let secrets = [
             key, keySecret, passphrase, "repo1-s3-token", "repo1-s3-sse-customer-key", "repo1-azure-account",
             "repo1-azure-key", "repo1-gcs-key", "repo1-sftp-private-key-passphrase",
         ]
 
-        /// The name that pgBackRest reads a name as: it still takes all that it has deprecated. Each
-        /// repository has a settings file of its own, in which it is the first.
+        /// Returns the current name of a pgBackRest option, because pgBackRest still accepts all its
+        /// deprecated names. The prefixes `repo-` and `repo2-` become `repo1-`, because each repository has a
+        /// settings file of its own, in which it is repository 1.
         package static func present(of name: String) -> String {
             if name == "archive-queue-max" { return "archive-push-queue-max" }
             if name == "hardlink" || name.hasPrefix("retention-") { return "repo1-" + name }
@@ -38,7 +41,9 @@ extension BackupRepository {
         }
     }
 
-    /// Release 0.4 stored retention options under their deprecated names. They would override `--keep`.
+    /// A copy of the repository without the options whose names begin with `retention-`. Matriarch 0.4 stored
+    /// retention options under these deprecated names, and they would override the retention that is set with
+    /// `--keep`.
     package var withoutRetention: BackupRepository {
         var rest = self
         rest.remove { $0.hasPrefix("retention-") }
@@ -51,19 +56,22 @@ extension BackupRepository {
     }
 
     public var isS3: Bool { location.hasPrefix("s3://") }
-    /// An option may have made the path one on a server.
+    /// Whether the repository is a directory in a mounted file system. A location that looks like a local
+    /// path is not enough, because the option `repo1-type` can make it a path on a remote server.
     public var isDirectory: Bool { !isS3 && ["posix", "cifs"].contains(self[Name.type] ?? "posix") }
     public var isEncrypted: Bool { self[Name.passphrase] != nil }
 
     public subscript(name: String) -> String? { (options + secrets).first { $0.name == name }?.value }
 
-    /// The cluster's name as far as it is safe in a path, a URL and the heading of a section.
+    /// Returns the pgBackRest stanza name for a cluster. Characters other than ASCII letters, digits and `_`
+    /// become `-`, so that the name is safe in a path, a URL and a section heading of the settings file.
     public static func stanza(ofCluster name: String) -> String {
         let plain = name.unicodeScalars.map { scalar in
             scalar.isASCII && (Character(scalar).isLetter || Character(scalar).isNumber || scalar == "_")
                 ? Character(scalar) : "-"
         }
-        // pgBackRest has a section of that name.
+        // A stanza can't be called `global`, because pgBackRest's settings file uses that name for its global
+        // section.
         return name == "global" ? "global-cluster" : String(plain)
     }
 }

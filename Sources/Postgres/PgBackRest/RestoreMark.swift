@@ -1,24 +1,29 @@
 internal import Platform
 public import Supervision
 
-/// The present, as the primary names it for a restore. A commit follows it in the WAL, so a replay to this
-/// position or to an earlier time ends by reaching its target.
+/// The primary's current WAL position and time, captured for use as the target of a restore.
+///
+/// Creating the value also commits a transaction after that position, and archives its WAL. Recovery to this
+/// position, or to an earlier time, therefore reaches its target instead of failing at the end of the WAL.
 public struct RestoreMark: Hashable, Codable, Sendable {
     public var lsn: LSN
-    /// The primary's clock, in microseconds since 1970.
+    /// The time on the primary's clock, in microseconds since 1970.
     public var time: Int64
-    /// Why the WAL with that commit is not in the archive.
+    /// The reason why the WAL segment with the commit after `lsn` was not archived; nil if it was archived.
     public var failure: String?
 
-    /// The longest wait for the archiver.
+    /// The longest time to wait for Postgres' archiver to archive the segment.
     public static let timeout = Duration.seconds(40)
 
-    /// Ends the current WAL segment and returns its name. If nothing was written since the last switch,
-    /// `pg_switch_wal` returns the start of the new, empty segment. From PostgreSQL 17 on `pg_walfile_name`
-    /// maps that position to the new segment, so the statement asks for the byte before it.
+    /// The SQL that ends the current WAL segment and returns that segment's name.
+    ///
+    /// If nothing was written since the last switch, `pg_switch_wal` returns the start of the new, empty
+    /// segment. From PostgreSQL 17 on, `pg_walfile_name` maps that position to the new segment, so the
+    /// statement asks for the byte before that position.
     static let switchStatement = "select pg_walfile_name(pg_switch_wal() - 1)"
 
-    /// Has the local primary commit, end its segment and archive it. Blocks.
+    /// Captures the position of the local primary, commits a transaction, and switches to a new WAL segment.
+    /// It then blocks until the finished segment is archived, the archiver fails, or `timeout` expires.
     public init(on instance: PostgresInstance) throws {
         let deadline = Deadline.after(Self.timeout)
         let session = try instance.openSession(until: .after(.seconds(5)))
@@ -34,13 +39,15 @@ public struct RestoreMark: Hashable, Codable, Sendable {
         (self.lsn, self.time) = (lsn, time)
         _ = try row("select pg_current_xact_id()")
         let segment = try row(Self.switchStatement).joined()
-        // The status file of an archived segment may be gone after a checkpoint, with the segment.
+        // A checkpoint may remove an archived segment together with its `.done` file, so a segment that is
+        // gone also counts as archived.
         let (status, file) = (
             instance.data("pg_wal/archive_status/\(segment)"), instance.data("pg_wal/\(segment)")
         )
         let start = BootClock.now()
         while !Files.exists(status + ".done"), Files.exists(file) {
-            // The archiver tries three times before it rests.
+            // Postgres' archiver tries a file three times and then pauses, so waiting beyond three new
+            // failures is pointless.
             let fails =
                 try row("select failed_count >= $1::bigint + 3 from pg_stat_archiver", [now[1]]) == ["t"]
             if fails || deadline.isPast {

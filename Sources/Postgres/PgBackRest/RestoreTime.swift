@@ -1,12 +1,13 @@
 internal import Glibc
 internal import Platform
 
-/// A moment to restore to, read from what people type.
+/// The target time of a point-in-time recovery, parsed from an operator's input.
 public struct RestoreTime: Hashable, Comparable, Sendable, CustomStringConvertible {
-    /// Says how a time zone stands to UTC at a moment, given in seconds since 1970.
+    /// A function that represents a time zone. It takes a time in seconds since 1970, and returns the zone's
+    /// offset from UTC in seconds and the zone's abbreviation at that time.
     public typealias Zone = (Int64) -> (offset: Int64, name: String)
 
-    /// Since 1970, in UTC.
+    /// The time in microseconds since the start of 1970 in UTC.
     public var microseconds: Int64
 
     public init(microseconds: Int64) { self.microseconds = microseconds }
@@ -19,7 +20,8 @@ public struct RestoreTime: Hashable, Comparable, Sendable, CustomStringConvertib
 
     public static func < (left: Self, right: Self) -> Bool { left.microseconds < right.microseconds }
 
-    /// `2026-12-18 14:00:00.25+00`, which Postgres and `read` both understand.
+    /// The time in the form `2026-12-18 14:00:00.25+00`, which both Postgres and the function `read` can
+    /// parse.
     public var description: String {
         let whole = BackupText.time(microseconds / 1_000_000)
         var fraction = "." + String(1_000_000 + microseconds % 1_000_000).dropFirst()
@@ -27,7 +29,8 @@ public struct RestoreTime: Hashable, Comparable, Sendable, CustomStringConvertib
         return whole + (fraction == "." ? "" : fraction) + "+00"
     }
 
-    /// The zone of this process: `TZ`, or else the machine's.
+    /// Returns the UTC offset, in seconds, and the abbreviation of the local time zone at the given time. The
+    /// local zone is the one in the environment variable `TZ`, or else the machine's zone.
     public static func localZone(at seconds: Int64) -> (offset: Int64, name: String) {
         var (time, parts) = (time_t(seconds), tm())
         tzset()
@@ -35,7 +38,10 @@ public struct RestoreTime: Hashable, Comparable, Sendable, CustomStringConvertib
         return (Int64(parts.tm_gmtoff), parts.tm_zone.map { String(cString: $0) } ?? "")
     }
 
-    /// - Returns: the time, and the zone that was assumed if the text has none.
+    /// Parses an absolute time such as `2026-12-18 14:00`, or a relative time such as `15 min ago`.
+    ///
+    /// - Returns: The time, and a description of the time zone that was assumed. The description is nil
+    ///   unless the text is an absolute time without a zone.
     public static func read(
         _ text: String, now: RestoreTime = .now, zone: Zone = localZone,
         forms: String = "write it like '2026-12-18 14:00', '2026-12-18T14:00:05+01:00' or '15 min ago'"
@@ -80,7 +86,8 @@ public struct RestoreTime: Hashable, Comparable, Sendable, CustomStringConvertib
         return rest == "ago" && words != "ago" ? sum : nil
     }
 
-    /// Year, month, day, hour, minute and second as if they were in UTC; nil unless the calendar has them.
+    /// Converts the fields year, month, day, hour, minute and second to seconds since 1970, treating them as
+    /// UTC. It returns nil if there is no such date or time, or if the date is before 2 January 1970.
     private static func seconds(_ fields: [Int32]) -> Int64? {
         var parts = tm()
         (parts.tm_year, parts.tm_mon, parts.tm_mday) = (fields[0] - 1900, fields[1] - 1, fields[2])
@@ -100,7 +107,11 @@ public struct RestoreTime: Hashable, Comparable, Sendable, CustomStringConvertib
         return (match.1 == "-" ? -1 : 1) * (hours * 3600 + minutes * 60)
     }
 
-    /// - Parameter named: empty, or the zone's abbreviation at that time.
+    /// Returns the UTC offset, in seconds, that `zone` has when its clocks show the time `wall`. It throws if
+    /// a clock change, such as daylight saving, skips that time or makes it ambiguous.
+    ///
+    /// - Parameter named: The zone abbreviation that the operator typed, in lower case, or empty if there is
+    ///   none. It must match the zone's abbreviation at that time.
     private static func localOffset(
         at wall: Int64, named: Substring, in zone: Zone, _ text: String
     ) throws(BackupError) -> Int64 {

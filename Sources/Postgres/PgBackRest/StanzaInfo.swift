@@ -1,21 +1,26 @@
 internal import FoundationEssentials
 package import Supervision
 
+/// The type of a pgBackRest backup. The raw values are the names that pgBackRest uses.
 public enum BackupKind: String, Hashable, Codable, Sendable, CaseIterable {
     case full = "full"
     case differential = "diff"
     case incremental = "incr"
 }
 
-/// What `pgbackrest info --output=json` says of a stanza.
+/// The description of one stanza, decoded from the output of `pgbackrest info --output=json`.
 package struct StanzaInfo: Decodable {
     package struct Status: Decodable {
         package let code: Int
         package let message: String
     }
     package struct Repository: Decodable { package let status: Status }
+    /// A reference to an entry of `db` by its `id`.
     package struct Reference: Decodable { package let id: Int }
+    /// A pair of values for the start and the end of a backup.
     package struct Ends<Value: Decodable>: Decodable { package let start, stop: Value }
+    /// One Postgres instance, identified by its system identifier and major version, that the stanza has
+    /// backed up.
     package struct Database: Decodable {
         package let id: Int
         package let systemIdentifier: UInt64
@@ -37,19 +42,21 @@ package struct StanzaInfo: Decodable {
             package let size: UInt64
             package let repository: Stored
         }
+        /// A tablespace that the backup contains.
         struct Space: Decodable { let oid: UInt32 }
 
         package let label: String
         package let type: BackupKind
         package let database: Reference
-        /// A backup of a stopped Postgres has no WAL.
+        /// The names of the first and the last WAL segment that the backup needs. They are absent for a
+        /// backup of a stopped Postgres, which needs no archived WAL.
         package let archive: Ends<String?>?
         package let lsn: Ends<LSN?>?
         package let timestamp: Ends<Int64>
         package let info: Sizes
         package let error: Bool?
         package let reference: [String]?
-        /// Only with `--set`.
+        /// The tablespaces in the backup. pgBackRest lists them only if `info` is run with `--set`.
         let tablespace: [Space]?
     }
 
@@ -57,7 +64,7 @@ package struct StanzaInfo: Decodable {
     package let repo: [Repository]?
     package let db: [Database]
     package let archive: [Archive]
-    /// Oldest first.
+    /// The stanza's backups, oldest first.
     package let backup: [Backup]
 
     package static func all(parsing json: String) throws(BackupError) -> [StanzaInfo] {

@@ -3,19 +3,22 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// Fetches a piece of a member's `CatalogArchive`, and waits for it. An empty piece is the file's end.
+/// A function that fetches one chunk of a `CatalogArchive` file from the given member, and blocks until the
+/// chunk has arrived. A chunk that is shorter than `CatalogArchivePiece.bytes` is the last of its file.
 public typealias CatalogArchiveSource = @Sendable (MemberID, CatalogArchivePiece) throws -> [UInt8]
 
-/// One piece of one file of a `CatalogArchive`.
+/// A request for one chunk of a file in a `CatalogArchive`. A standby sends it to the member that ran
+/// pg_upgrade.
 public struct CatalogArchivePiece: Codable, Sendable {
-    /// In base64 so many bytes fit into a frame between agents.
+    /// The size of a chunk in bytes. A chunk of this size still fits into one message between agents after
+    /// base64 encoding.
     public static let bytes = 128 << 10
 
     let upgrade: String
     let name: String
     let offset: UInt64
 
-    /// Reads the piece on the member that has packed it. This call waits for the disk.
+    /// Reads the requested chunk from disk, on the member that created the archive. This call blocks.
     public func read(of instance: PostgresInstance) throws -> [UInt8] {
         let files = UpgradeFiles(instance: instance)
         guard let stage = try files.record()?.stage, stage.id == upgrade, stage.system != nil,
@@ -29,22 +32,26 @@ public struct CatalogArchivePiece: Codable, Sendable {
     }
 }
 
-/// What a standby needs to arrive at the primary's new data directory without a copy of the tables: a list of
-/// the files that pg_upgrade has linked, and an archive of all others for the data directory and for each
-/// tablespace (docs/internals/upgrade.md: Files of an upgrade).
+/// The files with which a standby reproduces the primary's upgraded data directory after `pg_upgrade --link`,
+/// without copying the tables (docs/internals/upgrade.md: Files of an upgrade).
+///
+/// One file lists the data files that pg_upgrade has hard-linked, so that the standby can link its own copies
+/// in the same way. All other files, mainly the catalogs, are in tar archives: one for the data directory and
+/// one for each tablespace.
 struct CatalogArchive {
     let files: UpgradeFiles
-    /// The new version.
+    /// The PostgreSQL major version to which the cluster is being upgraded.
     let major: Int
 
     private static let listName = "links"
     private static let mostListBytes = 1 << 30
-    /// The name of the data directory among the places, which are otherwise named by a tablespace's OID.
+    /// The `Place.name` of the main data directory. The name of every other `Place` is a tablespace's OID.
     private static let main = "data"
 
     private var instance: PostgresInstance { files.instance }
 
-    /// The directories that hold one place's files of the old and of the new version.
+    /// A storage location: the main data directory or one tablespace. `old` and `new` are the directories
+    /// that hold its files for the old and the new Postgres version.
     private struct Place {
         let name: String
         let old: String
@@ -58,14 +65,19 @@ struct CatalogArchive {
             }
     }
 
-    /// The first line of the list. A standby's files equal the primary's if its own line is the same.
+    /// Returns the first line of the list of linked files, which holds the system identifier and the last
+    /// checkpoint's LSN. If a standby gets the same line from its own control file, its data files match
+    /// those of the primary.
     private static func heading(_ control: ControlData) -> String {
         "system \(control.systemIdentifier), checkpoint \(control.checkpoint)"
     }
 
     // MARK: on the primary
 
-    /// - Parameter control: the old data's, from before pg_upgrade started it.
+    /// Writes the list of linked files and the tar archives, after pg_upgrade has run on the primary.
+    ///
+    /// - Parameter control: The control file of the old data, as it was before pg_upgrade started the old
+    ///   server.
     func pack(after control: ControlData) throws {
         try Files.makeDirectory(files.catalogArchive)
         let version = try DataDirectory.version(instance)
@@ -95,14 +107,16 @@ struct CatalogArchive {
         try Files.replace("\(files.catalogArchive)/\(Self.listName)", list.joined(separator: "\n") + "\n")
     }
 
-    /// A standby may lack free space maps, visibility maps, empty segments and unlogged relations.
+    /// Returns whether every standby must have the data file at `path`. A standby may lack free space maps,
+    /// visibility maps, empty segment files and the files of unlogged relations.
     private static func isOnEveryStandby(_ path: String, _ status: stat, in root: String) -> Bool {
         let name = path.split(separator: "/").last ?? ""
         guard status.st_size > 0, !name.contains("_") else { return false }
         return !Files.exists("\(root)/\(Files.directory(of: path))/\(name.prefix { $0 != "." })_init")
     }
 
-    /// Visits the named entries of a directory and all below them, parents first.
+    /// Calls `visit` for each of `paths`, which are relative to `root`, and recursively for everything below
+    /// them. A directory is visited before its contents.
     private static func walk(_ paths: [String], in root: String, _ visit: (String, stat) -> Void) throws {
         for path in paths {
             var status = stat()
@@ -131,9 +145,11 @@ struct CatalogArchive {
 
     // MARK: on a standby
 
-    /// Builds the new data directory. The old one is only read.
+    /// Builds the standby's new data directory from the primary's tar archives and from hard links to the
+    /// standby's own data files. The old data directory is not modified.
     ///
-    /// - Parameter fetch: brings the archive's file of this name to `files.catalogArchive`.
+    /// - Parameter fetch: Downloads the file with the given name from the primary into the directory
+    ///   `files.catalogArchive`.
     func unpack(on control: ControlData, fetch: (String) throws -> Void) throws {
         try Files.makeDirectory(files.catalogArchive)
         try Files.makeDirectory(files.newData, mode: Files.mode(of: instance.dataDirectory))

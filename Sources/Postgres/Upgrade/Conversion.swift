@@ -2,7 +2,8 @@ internal import Config
 internal import Platform
 internal import Supervision
 
-/// The primary's part of a major upgrade: `pg_upgrade --link`, what comes before it, and the way back.
+/// Performs the primary's steps of a major upgrade: the preparation, the run of `pg_upgrade --link`, and
+/// undoing that run if the upgrade is abandoned.
 struct Conversion {
     let plan: UpgradePlan
     let context: OperationContext
@@ -10,10 +11,12 @@ struct Conversion {
     private var instance: PostgresInstance { context.instance }
     private var files: UpgradeFiles { UpgradeFiles(instance: instance) }
     private var roleFile: String { files.place.directory + "/role" }
-    /// Has a line for each `UpgradeOutput.watchedIndex`.
+    /// The path of the file that lists the indexes whose rebuild the agent tracks after the upgrade. Each
+    /// line has the format of `UpgradeOutput.watchedIndex`.
     private var watchedIndexesFile: String { files.place.directory + "/watched-indexes" }
 
-    /// Runs beside the running primary. The checkpoint at its end keeps the stop short.
+    /// Creates the empty data directory of the new version, and does all other work that is possible while
+    /// the primary is still running. It ends with a checkpoint, so that the following shutdown is short.
     func prepare() throws {
         if try files.record(of: plan)?.stage.step == .prepared { return }
         let control = try ControlData.read(instance)
@@ -37,11 +40,13 @@ struct Conversion {
         try files.advance(&record, to: .prepared)
     }
 
-    /// Stores in the data what the readiness probe needs in order to find the work that the upgrade leaves.
+    /// Records the collation versions and the old major version in the database. After the upgrade, the
+    /// readiness checks use these records to find indexes to rebuild and extensions to update.
     private func recordStateBeforeUpgrade() throws {
         let session = try context.openSession()
         var check = CollationCheck()
-        // A change that is found in one database makes those that were visited before due again.
+        // If the survey finds a collation change in one database, the databases that it visited earlier must
+        // be checked again. So an incomplete survey is run a second time.
         if try check.survey(session, at: instance, until: .never) != nil,
             let gap = try check.survey(session, at: instance, until: .never)
         {
@@ -63,15 +68,16 @@ struct Conversion {
     private func keep(_ output: UpgradeOutput) throws {
         let notes = UpgradeNotes(instance, major: plan.programs.major)
         try files.keep(warnings: try output.keep(in: notes))
-        // An agent of an earlier release may have prepared this upgrade.
+        // The file is missing if an agent of an earlier Matriarch release prepared this upgrade.
         let watched =
             Files.exists(watchedIndexesFile) ? try Files.readText(watchedIndexesFile, limit: 1 << 30) : ""
         let indexes = Set(watched.split(separator: "\n").map(String.init))
         try notes.leaveToOperator(output.unwatchedWarnings(watchedIndexes: indexes))
     }
 
-    /// Of the member's own settings the old server reads only `postgresql.auto.conf`. It trusts its private
-    /// socket, waits for no standby, and keeps the WAL that is not archived.
+    /// Writes the configuration with which pg_upgrade starts the old server. That server trusts connections
+    /// on its private socket, waits for no standby, and keeps WAL that is not archived. Of the member's usual
+    /// configuration files, it reads only `postgresql.auto.conf`.
     private func writeOldSettings(_ settings: [SettingLine]) throws {
         let directory = files.oldSettings
         try Files.makeDirectory(directory)
@@ -95,7 +101,8 @@ struct Conversion {
                     + "upgrade is ready for pg_upgrade. Check `matriarch status`")
         }
         try context.requireStopped(doing)
-        // A clean stop ends the last segment and runs the archiver once more.
+        // A clean shutdown completes the last WAL segment and runs the archiver once more. So a file that is
+        // still marked `.ready` could not be archived, and the upgrade would lose that WAL.
         if Files.exists(files.archiveMarker), let name = try ArchiveMarks(context.wal).ready().first {
             throw PostgresError.refused(
                 "the WAL starting at \(name) is not archived", "fix WAL archiving, then run the upgrade again"
@@ -114,7 +121,9 @@ struct Conversion {
         try files.advance(&record, to: .converted)
     }
 
-    /// The files that both versions share are unchanged as long as the new version has served no client.
+    /// Makes the old data directory usable again after pg_upgrade has run, fully or in part. This is safe as
+    /// long as the new version has served no client, because the hard-linked files that both versions share
+    /// are then unchanged.
     func undo() throws {
         guard var record = try files.record(of: plan), record.stage.step.barsOldData else { return }
         try files.place.endProcesses()

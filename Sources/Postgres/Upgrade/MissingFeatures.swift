@@ -1,12 +1,13 @@
 internal import Platform
 internal import Supervision
 
-/// What the data and this member's settings use, and the new version does not have here.
+/// Checks, before a major upgrade, whether the new Postgres version on this member lacks any extension,
+/// library or setting that the current data or configuration uses.
 struct MissingFeatures {
     let source: UpgradeSource
-    /// An empty cluster of the new version, which runs.
+    /// A temporary, empty cluster of the new version. Its server must be running.
     let new: ScratchCluster
-    /// A session in that cluster.
+    /// A session on the temporary cluster `new`.
     let session: Connection
 
     private var name: String { "PostgreSQL \(session.version.major)" }
@@ -16,7 +17,9 @@ struct MissingFeatures {
         try extensions() + functionLibraries() + settings() + libraries() + legacies
     }
 
-    /// With these the new version would not start, or would let no client in.
+    /// The findings for features that are in use but were removed in the new version, such as RADIUS
+    /// authentication. With these features configured, the new version would not start or would admit no
+    /// client.
     private var legacies: [Finding] {
         guard session.version.has(.noLegacies) else { return [] }
         return source.legacies.map {
@@ -39,11 +42,15 @@ struct MissingFeatures {
         }
     }
 
-    /// TimescaleDB has one library for each of its versions. The rehearsal can miss such a library, because
-    /// it runs only on the primary and creates each extension in its default version.
+    /// Checks that the new version can load every library that the databases' C functions use.
+    ///
+    /// The trial upgrade of the schema (`UpgradeRehearsal`) can miss such a library, because it runs only on
+    /// the primary and creates each extension in its default version. TimescaleDB, for example, has a
+    /// separate library for each of its versions.
     private func functionLibraries() throws -> [Finding] {
         let loader = try Connection.open(new.parameters, until: deadline)
-        // `pg_upgrade` also loads shorter names first, because a library may need one with a shorter name.
+        // Load the libraries with shorter names first, as `pg_upgrade` does, because a library may depend on
+        // one with a shorter name.
         let inOrder = source.functionLibraries.sorted { ($0.key.count, $0.key) < ($1.key.count, $1.key) }
         return try inOrder.compactMap { library, databases in
             let error = try LibraryCheck.firstError(of: [library], loader, within: UpgradeSource.queryTimeout)
@@ -70,7 +77,9 @@ struct MissingFeatures {
         }
     }
 
-    /// The new version starts without these libraries, and then refuses sessions or archives nothing.
+    /// Checks that the new version can load the libraries in `session_preload_libraries`,
+    /// `local_preload_libraries` and `archive_library`. Postgres starts even if one of them is missing, but
+    /// then refuses sessions or archives no WAL.
     private func libraries() throws -> [Finding] {
         try source.libraries.compactMap { setting, list, place in
             var parameters = new.parameters
@@ -92,7 +101,9 @@ struct MissingFeatures {
         }
     }
 
-    /// From 18 on replication origins have a limit of their own, which can't be set before the upgrade.
+    /// Checks that the new version allows enough replication origins for the existing subscriptions. From
+    /// PostgreSQL 18 on, the limit is the separate setting `max_active_replication_origins`, which can't be
+    /// set before the upgrade.
     func origins(after old: PostgresVersion) throws -> [Finding] {
         let (setting, count) = ("max_active_replication_origins", source.subscriptions)
         guard let limit = try value(of: setting).flatMap({ Int($0) }), count > limit else { return [] }
@@ -124,7 +135,7 @@ struct MissingFeatures {
         ]
     }
 
-    /// Nil when the new version has no such setting.
+    /// Returns the value of a setting in the new version; nil if the new version has no such setting.
     private func value(of setting: String) throws -> String? {
         try session.query("select current_setting($1, true)", [setting], until: deadline).value
     }

@@ -2,14 +2,16 @@ internal import Config
 internal import Glibc
 internal import Platform
 
-/// A data directory in a `ScratchPlace`. Its server has no network and no background workers, and only the
-/// agent's user can reach its socket.
+/// A Postgres data directory that the agent creates in a working directory (`ScratchPlace`) for a major
+/// upgrade or for a trial of one. When its server runs, it has no TCP port and no background workers, and
+/// only the agent's user can reach its Unix socket.
 struct ScratchCluster {
     let instance: PostgresInstance
 
     private static let programTimeout = Duration.seconds(3600)
     private static let startTimeout = Duration.seconds(60)
-    /// With the name of its log it fits into a finding and into the document.
+    /// The maximum length, in characters, of pg_upgrade's error message. Together with the path of the log
+    /// file, the message must fit into a `Finding` and into the cluster's shared state.
     private static let longestFailure = 750
     static let quietSettings = [
         ("listen_addresses", ""), ("max_worker_processes", "0"), ("max_logical_replication_workers", "0"),
@@ -18,7 +20,8 @@ struct ScratchCluster {
 
     private var place: String { Files.directory(of: instance.dataDirectory) }
 
-    /// Makes nothing but the place's directories.
+    /// Creates the working directory and the socket directory of `place`. The data directory itself is
+    /// created later, by `initialize`.
     init(_ name: String, in place: ScratchPlace, programs: String, port: Int, role: String) throws {
         for directory in [place.directory, place.sockets] { try Files.makeDirectory(directory) }
         var instance = PostgresInstance(
@@ -29,7 +32,8 @@ struct ScratchCluster {
         self.instance = instance
     }
 
-    /// An empty cluster for a rehearsal, which keeps little WAL.
+    /// Creates and initializes an empty cluster for a trial of the upgrade. The cluster is configured to keep
+    /// little WAL.
     init(_ name: String, beside member: PostgresInstance, programs: String, like source: UpgradeSource) throws
     {
         try self.init(
@@ -39,7 +43,8 @@ struct ScratchCluster {
         try initialize(like: source, settings: source.neededSettings + Self.quietSettings + small)
     }
 
-    /// Runs `initdb` as it was run for the source.
+    /// Runs `initdb` with the same superuser, encoding, locale and checksum setting as the cluster that is
+    /// being upgraded, and appends `settings` to `postgresql.conf`.
     func initialize(like source: UpgradeSource, settings: [SettingLine], _ arguments: [String] = []) throws {
         let without = instance.version.has(.checksumsByDefault) ? ["--no-data-checksums"] : []
         try run(
@@ -56,7 +61,7 @@ struct ScratchCluster {
         ]
     }
 
-    /// Starts the server, and stops it cleanly after `work`.
+    /// Starts the server, calls `work` with a session on the server, and then shuts the server down cleanly.
     func running<Result>(_ work: (Connection) throws -> Result) throws -> Result {
         let arguments =
             ["-D", instance.dataDirectory, "-F", "-p", String(instance.port), "-k", instance.socketDirectory]
@@ -82,7 +87,9 @@ struct ScratchCluster {
         .refused(doing, instance.cause(ofFailed: "postgres", saying: server.captured(.error)))
     }
 
-    /// - Returns: what the program said.
+    /// Runs the Postgres program `name` from this cluster's bin directory, and throws if the program fails.
+    ///
+    /// - Returns: The program's standard output, followed by its standard error.
     @discardableResult
     func run(_ name: String, _ arguments: [String]) throws -> String {
         let (isSuccess, said) = try instance.attempt(name, arguments, within: Self.programTimeout)
@@ -92,16 +99,18 @@ struct ScratchCluster {
         return said
     }
 
+    /// The result of a run of `pg_upgrade`: its output, or its error message.
     enum Outcome {
         case succeeded(UpgradeOutput)
         case failed(String)
     }
 
-    /// Runs `pg_upgrade --link` into this cluster, without a flush. It takes as long as the schema needs.
+    /// Runs `pg_upgrade --link` with this cluster as the target, without flushing the result to disk. There
+    /// is no timeout, because the duration depends on the size of the schema.
     ///
     /// - Parameters:
-    ///   - old: the old data directory, or a directory with its settings.
-    ///   - member: the Postgres with the old programs.
+    ///   - old: The old data directory, or a configuration directory that points to it.
+    ///   - member: The Postgres instance whose bin directory has the old version's programs.
     func upgrade(from old: String, of member: PostgresInstance, _ cancellation: Cancellation? = nil) throws
         -> Outcome
     {
@@ -114,7 +123,8 @@ struct ScratchCluster {
                 "--new-bindir=\(instance.binDirectory)", "--new-datadir=\(instance.dataDirectory)",
             ], options: options, within: nil, cancellation)
         guard isSuccess else { return .failed(try upgradeFailure(said)) }
-        // Without `--retain`, pg_upgrade would delete the files that its warnings name.
+        // pg_upgrade ran with `--retain`, because it would otherwise delete the files that its warnings refer
+        // to. Read those files now, and then remove them.
         let output = try UpgradeOutput(said, in: place)
         try Files.removeTree(instance.data("pg_upgrade_output.d"))
         return .succeeded(output)
@@ -122,8 +132,9 @@ struct ScratchCluster {
 
     static let jobs = min(max(2, sysconf(Int32(_SC_NPROCESSORS_ONLN))), 16)
 
-    /// What `pg_upgrade` said after its last step that went well, and the files that it points to. Those are
-    /// gone when the operator reads this, so they go into the kept log.
+    /// Builds the error message for a failed `pg_upgrade` from its output after the last successful step. The
+    /// files that the output refers to will be gone when the operator reads the message. So an excerpt of
+    /// each file is put into the message, and the full content is saved in a log file.
     private func upgradeFailure(_ said: String) throws -> String {
         let lines = said.split(separator: "\n").reversed().prefix { !$0.hasSuffix(" ok") }.reversed()
         var (text, log) = (lines.filter { $0 != "Failure, exiting" }.joined(separator: " "), said)
@@ -141,7 +152,9 @@ struct ScratchCluster {
         return words.prefix(Self.longestFailure) + instance.keepLog(of: "pg_upgrade", log)
     }
 
-    /// `pg_restore` names the database, the object and the error, and then prints the whole statement.
+    /// Extracts the cause of a failure from one of pg_upgrade's log files. If `pg_restore` failed, the result
+    /// has the object, the database and the error, but not the full SQL statement that follows them in the
+    /// log.
     private static func cause(in log: String) -> String {
         guard let error = log.firstMatch(of: #/pg_restore: error: (?:could not execute query: )?(.*)/#) else {
             return PostgresInstance.errorLines(log)
@@ -155,9 +168,11 @@ struct ScratchCluster {
 }
 
 extension PostgresInstance {
-    /// Runs one of Postgres' programs beside the data directory to its end. It ends with the agent too.
+    /// Runs one of Postgres' programs in the parent directory of the data directory, and waits for it to
+    /// exit. The program is killed if the agent exits.
     ///
-    /// - Parameter options: the `SessionOptions` for a program that takes no connection string.
+    /// - Parameter options: The value for `PGOPTIONS`. It passes `SessionOptions` to a program that takes no
+    ///   connection string.
     func attempt(
         _ name: String, _ arguments: [String], options: String? = nil, within limit: Duration?,
         _ cancellation: Cancellation? = nil, onOutput: @escaping (ArraySlice<UInt8>) -> Void = { _ in }

@@ -1,10 +1,13 @@
 internal import Glibc
 internal import Platform
 
-/// A directory beside the member's data directory, for servers and programs that the guard does not know.
+/// A working directory next to the member's data directory, for temporary Postgres servers and programs such
+/// as `pg_upgrade`. The guard, the process that supervises the member's own Postgres, does not know these
+/// processes, so this type terminates them itself.
 struct ScratchPlace {
     let directory: String
-    /// Not in `directory`, whose path may be too long for a socket.
+    /// The directory for the Unix sockets of the temporary servers. It is not inside `directory`, whose path
+    /// may be too long for a socket.
     let sockets: String
     let logDirectory: String?
 
@@ -22,7 +25,8 @@ struct ScratchPlace {
         try Files.removeTree(directory)
     }
 
-    /// Ends what `pg_upgrade` has left running: first its helpers, which might yet start a server.
+    /// Terminates the processes that `pg_upgrade` has left running. Its helper programs, which run in
+    /// `directory` itself, are terminated first, because they might still start a server in a subdirectory.
     func endProcesses() throws {
         guard Files.isDirectory(directory) else { return }
         try Self.endServer(in: directory)
@@ -31,7 +35,8 @@ struct ScratchPlace {
         }
     }
 
-    /// A server that is told to quit releases its shared memory. One that is killed does not.
+    /// Terminates all processes whose working directory is `directory`. Postgres processes first get SIGQUIT
+    /// and time to exit, because a server that is killed with SIGKILL does not release its shared memory.
     static func endServer(in directory: String) throws {
         func servers() throws -> [ProcessTable.Entry] {
             try ProcessTable.processes(inDirectory: directory).filter {

@@ -1,11 +1,14 @@
 internal import Platform
 public import Supervision
 
-/// What one member, or all, found out about a major upgrade. The keys are those of `upgrade --json`.
+/// The results of the checks before a major upgrade, from one member or merged from all members. The coding
+/// keys appear in the output of `matriarch upgrade --json`.
 public struct UpgradeReport: Codable, Sendable {
-    /// An alarm is an obstacle.
+    /// The problems that the checks found. A finding with the severity `alarm` prevents the upgrade.
     public var findings: [Finding]
-    /// How long `pg_upgrade --link` took in the rehearsal; nil without one that succeeded.
+    /// The estimated duration of the conversion in seconds, measured in a trial upgrade of the schema. It
+    /// covers `pg_upgrade --link`, and packing and unpacking the catalogs. It is nil if no trial was run or
+    /// the trial failed.
     public var seconds: Double?
 
     private enum CodingKeys: String, CodingKey {
@@ -18,14 +21,17 @@ public struct UpgradeReport: Codable, Sendable {
     public var obstacles: [Finding] { findings.filter { $0.severity == .alarm } }
 }
 
-/// Finds out whether this member could run another major version, while Postgres serves. It only reads the
-/// data (docs/internals/upgrade.md: Rehearsing a major upgrade).
+/// Checks whether this member could be upgraded to a later PostgreSQL major version. The check runs while
+/// Postgres keeps serving clients, and does not change the user's data (docs/internals/upgrade.md: Rehearsing
+/// a major upgrade).
 public struct UpgradeCheck: Sendable {
     public static let majors = PostgresVersion.supported
 
-    /// With their texts, so many findings fit into an answer between agents.
+    /// The maximum number of findings in a report, and the maximum number of characters in a finding's text.
+    /// With these limits, the report fits into one message between agents.
     private static let (mostFindings, longestText) = (50, 1500)
-    /// Two data directories without catalogs, and their WAL.
+    /// The disk space, in bytes, that the check's two temporary data directories need in addition to their
+    /// catalogs. It includes their WAL.
     private static let spareBytes: UInt64 = 384 << 20
     static let programs = [
         "postgres", "initdb", "pg_upgrade", "pg_dumpall", "psql", "vacuumdb", "pg_basebackup",
@@ -36,19 +42,24 @@ public struct UpgradeCheck: Sendable {
     private let hasBackups: Bool
     private let diskLimit: Int?
 
-    /// - Parameter diskLimit: the cluster's `disk_read_only_at`, which the check's files must not reach.
+    /// Creates the check for the member's Postgres `instance`.
+    ///
+    /// - Parameter diskLimit: The cluster's `disk_read_only_at`, in percent. The check's temporary files must
+    ///   not fill the disk up to that limit.
     public init(_ instance: PostgresInstance, hasBackups: Bool = false, diskLimit: Int? = nil) {
         (self.instance, self.hasBackups, self.diskLimit) = (instance, hasBackups, diskLimit)
     }
 
     var place: ScratchPlace { ScratchPlace(.rehearsal, beside: instance) }
 
-    /// An agent has ended in the middle of a check.
+    /// Whether the check's temporary directory exists. Unless a check is running, this means that the agent
+    /// exited in the middle of a check.
     public var hasLeftovers: Bool { Files.exists(place.directory) }
 
     public func removeLeftovers() throws { try place.remove() }
 
-    /// A member of a standby cluster only needs the programs.
+    /// Runs the check for a member of a standby cluster. Such a member is cloned again instead of being
+    /// converted, so the check only verifies that the new version's programs are installed.
     public func runForClone(to major: Int, programs directory: String?) -> UpgradeReport {
         let programs = PostgresPrograms(major: major, directory: directory)
         do {
@@ -59,11 +70,14 @@ public struct UpgradeCheck: Sendable {
         return UpgradeReport()
     }
 
-    /// This call waits and must not run on the control thread.
+    /// Runs all checks for an upgrade to the version `major`. This call blocks, and so must not run on the
+    /// agent's control thread.
     ///
     /// - Parameters:
-    ///   - directory: where the new programs are; nil has them looked for beside the present ones.
-    ///   - rehearses: also upgrades a copy of the schema, which one member does for all.
+    ///   - directory: The bin directory of the new version. If it is nil, the new programs are searched for
+    ///     next to the current ones.
+    ///   - rehearses: Whether to also run `pg_upgrade` on a copy of the schema. One member does that for the
+    ///     whole cluster.
     public func run(to major: Int, programs directory: String?, rehearses: Bool) -> UpgradeReport {
         var report = UpgradeReport()
         do { try examine(major, directory, rehearses: rehearses, &report) } catch {
@@ -103,7 +117,8 @@ public struct UpgradeCheck: Sendable {
         try UpgradeRehearsal(instance: instance, source: source, new: new).run(&report)
     }
 
-    /// Tries for a while, because a standby restarts by itself to load slot copies or to raise settings.
+    /// Reads the properties of the running Postgres that matter for the upgrade. It retries for 15 seconds,
+    /// because the agent may be restarting a standby to load copies of logical slots or to raise settings.
     private func readSource(upgradingTo major: Int) throws -> UpgradeSource {
         try Wait.run(.seconds(15), every: .milliseconds(500)) { _ in
             try? UpgradeSource(of: instance, upgradingTo: major)
@@ -140,7 +155,8 @@ public struct UpgradeCheck: Sendable {
         }
     }
 
-    /// The WAL of the old version can't be archived after the upgrade, so the archiver is tried now.
+    /// Tests WAL archiving by archiving a segment, and returns an alarm if that fails. WAL of the old version
+    /// that is still unarchived at the upgrade could never be archived afterwards.
     private func archiveRefusals(_ source: UpgradeSource) throws -> [Finding] {
         guard source.archives, let failure = try RestoreMark(on: instance).failure else { return [] }
         let remedy = "fix WAL archiving first: the upgrade would lose the WAL that is not archived yet"

@@ -1,33 +1,37 @@
 internal import Platform
 internal import Supervision
 
-/// The directory `<data_directory>.upgrade`, in which a member builds the data of the new major version
-/// (docs/internals/upgrade.md: Files of an upgrade).
+/// Manages the directory `<data_directory>.upgrade`, in which a member builds the data directory for the new
+/// major version and records the progress of the upgrade (docs/internals/upgrade.md: Files of an upgrade).
 struct UpgradeFiles {
     let instance: PostgresInstance
 
-    /// The file `stage`, which is replaced durably before each step that it announces.
+    /// The contents of the file `stage`, which records how far the upgrade has progressed on this member. The
+    /// file is replaced durably before a step that changes the old data begins, so that the agent can recover
+    /// after a crash.
     struct Record {
         var stage: UpgradeStage
-        /// The system identifier of the old data, whose control file pg_upgrade renames.
+        /// The system identifier of the old data. It is stored here because pg_upgrade renames the old data's
+        /// control file.
         let formerSystem: UInt64
-        /// The directory of the new programs.
+        /// The bin directory of the new Postgres version.
         let programs: String
     }
 
     var place: ScratchPlace { ScratchPlace(.upgrade, beside: instance) }
     var newData: String { place.directory + "/new" }
-    /// Holds nothing but the settings with which pg_upgrade starts the old data.
+    /// The directory that holds only the configuration files with which pg_upgrade starts the old server.
     var oldSettings: String { place.directory + "/old" }
-    /// What the primary has packed for the standbys, or what a standby has fetched.
+    /// The directory with the files of the `CatalogArchive`. The primary creates those files there, and a
+    /// standby downloads them to the same place.
     var catalogArchive: String { place.directory + "/parcel" }
-    /// Exists if the old version archives its WAL.
+    /// The path of an empty file that exists only if the old version archives its WAL.
     var archiveMarker: String { place.directory + "/archives" }
     private var recordFile: String { place.directory + "/stage" }
-    /// Has a line for each warning of pg_upgrade.
+    /// The path of the file that holds pg_upgrade's warnings, one on each line.
     private var warningsFile: String { place.directory + "/warnings" }
 
-    /// Nil when there is none.
+    /// Reads the upgrade's progress from the file `stage`; returns nil if that file does not exist.
     func record() throws -> Record? {
         guard Files.exists(recordFile) else { return nil }
         let lines = try Files.readText(recordFile).split(separator: "\n").map(String.init)
@@ -47,16 +51,19 @@ struct UpgradeFiles {
         return Record(stage: stage, formerSystem: former, programs: lines[5])
     }
 
-    /// Whether the next stop is the old version's last, so that its WAL can't be archived afterwards.
+    /// Whether the next shutdown must archive all WAL. This is the case if WAL is being archived and the next
+    /// shutdown is the last before pg_upgrade, after which the old version's WAL can't be archived any more.
     var needsAllWALArchived: Bool { Files.exists(archiveMarker) && (try? record())?.stage.step == .prepared }
 
-    /// Makes the warnings part of the stage `converted`.
+    /// Saves pg_upgrade's warnings. `record()` includes them in its result while the upgrade is at the step
+    /// `converted`.
     func keep(warnings: [String]) throws {
         guard !warnings.isEmpty else { return }
         try Files.replaceDurably(warningsFile, Array(warnings.map { $0 + "\n" }.joined().utf8))
     }
 
-    /// Nil when the files are another upgrade's.
+    /// Reads the progress of the upgrade `plan`; returns nil if there is no record, or if the record belongs
+    /// to a different upgrade.
     func record(of plan: UpgradePlan) throws -> Record? {
         try record().flatMap { $0.stage.id == plan.id ? $0 : nil }
     }
@@ -71,7 +78,9 @@ struct UpgradeFiles {
         try Files.replaceDurably(recordFile, Array((lines.joined(separator: "\n") + "\n").utf8))
     }
 
-    /// Makes the directory anew. Data that a clone replaced goes too, because the old data needs its place.
+    /// Creates a fresh upgrade directory, and records that the upgrade has begun. It also removes the
+    /// previous data directory that was kept after a clone, because the old version's data will be moved to
+    /// that path.
     func begin(_ plan: UpgradePlan, on control: ControlData, needing names: [String]) throws -> Record {
         let programs = try instance.find(plan.programs, needing: names)
         try discard()
@@ -88,7 +97,9 @@ struct UpgradeFiles {
                     + "undamaged")
         }
         try previous.remove(version: DataDirectory.version(instance))
-        // The leftovers of an upgrade are removed by their version, so another server's must not be there.
+        // Refuse if a tablespace already has a directory for the new version. That directory might belong to
+        // another server, and the cleanup after an upgrade would delete it, because the cleanup selects by
+        // version.
         for space in try Tablespace.linked(from: instance.dataDirectory) {
             guard let held = try Tablespace.contents(space.path, version: String(plan.programs.major)).first
             else { continue }
@@ -104,8 +115,9 @@ struct UpgradeFiles {
         return record
     }
 
-    /// Removes the directory, and what the data that is not in use has elsewhere. A directory without a
-    /// record is not the agent's, and stays.
+    /// Removes the upgrade directory. It also removes the files elsewhere, such as in tablespaces, that
+    /// belong to the Postgres version that is not in use. A directory without a `stage` file was not created
+    /// by the agent, and is left alone.
     func discard() throws {
         guard let stage = try record()?.stage else { return }
         guard !stage.step.barsOldData else {
@@ -116,7 +128,8 @@ struct UpgradeFiles {
         }
         try place.endProcesses()
         let (version, previous) = (try? DataDirectory.version(instance), PreviousData(instance: instance))
-        // Installed data whose version can't be read is presumably still the new one.
+        // If the new data was installed but its version can't be read, assume that the data directory still
+        // holds the new version. The new version's tablespace files must then be kept.
         let isUnknown = version == nil && stage.step == .installed && !DataDirectory.isAbsent(instance)
         if version != String(stage.major), !isUnknown {
             let directories = [newData, instance.dataDirectory, instance.previousDirectory]
@@ -124,24 +137,28 @@ struct UpgradeFiles {
         } else if let version, stage.step == .installed, previous.version != version {
             try previous.remove(version: version)
         }
-        // The record goes last, so that an agent which ends meanwhile finds the rest.
+        // The `stage` file is removed last, so that an agent that crashes in between still recognizes the
+        // directory and finishes the cleanup.
         for name in try otherNames() { try Files.removeTree("\(place.directory)/\(name)") }
         try place.remove()
     }
 
-    /// What the directory holds besides the record and its temporary file.
+    /// Returns the names of the entries in the upgrade directory, except for the file `stage` and its
+    /// temporary file.
     private func otherNames() throws -> [String] {
         guard Files.exists(place.directory) else { return [] }
         return try Files.list(place.directory).filter { !$0.contains("stage") }
     }
 
-    /// Flushes the file systems of the new data. That is quicker than a flush of each file.
+    /// Flushes the new data to disk by syncing the file systems that hold it, which is faster than an fsync
+    /// of each file.
     func flush() throws {
         let paths = try [newData] + Tablespace.linked(from: newData).map(\.path)
         try Self.run("/bin/sync", ["--file-system"] + paths)
     }
 
-    /// Has no timeout: the alarm `work-stalled` tells of a program that hangs.
+    /// Runs a program such as `tar`, and throws if it fails. There is no timeout, because the alarm
+    /// `work-stalled` reports a program that hangs.
     static func run(_ program: String, _ arguments: [String]) throws {
         let environment = ["PATH": "/usr/bin:/bin", "LC_ALL": "C"]
         let (exit, _, error) = try ChildProcess.run(

@@ -1,10 +1,11 @@
 internal import Platform
 internal import Supervision
 
-/// The directory in which a member keeps what a successful pg_upgrade has said and written, and the warnings
-/// that only the operator can deal with (docs/internals/upgrade.md: What remains after an upgrade).
+/// Manages the directory in which a member saves the output and the report files of a successful pg_upgrade.
+/// The directory also holds the warnings that only the operator can resolve (docs/internals/upgrade.md: What
+/// remains after an upgrade).
 struct UpgradeNotes {
-    /// Nil where the member keeps no logs.
+    /// The path of the directory; nil if the member has no log directory, in which case nothing is saved.
     let directory: String?
 
     init(_ member: PostgresInstance, major: Int, isRehearsal: Bool = false) {
@@ -15,13 +16,15 @@ struct UpgradeNotes {
 
     private static let openWarnings = "to-check.txt"
 
-    /// Drops what an earlier attempt has left.
+    /// Removes the files that an earlier attempt at the same upgrade has left.
     func begin() throws {
         guard let directory else { return }
         try Files.removeTree(directory)
     }
 
-    /// - Returns: the path of the kept file.
+    /// Saves `text` in the directory, in a file called `name`.
+    ///
+    /// - Returns: The path of the saved file, or just `name` if the member has no log directory.
     @discardableResult
     func keep(_ text: String, as name: String) throws -> String {
         guard let directory else { return name }
@@ -30,7 +33,8 @@ struct UpgradeNotes {
         return "\(directory)/\(name)"
     }
 
-    /// Makes the warnings a problem in the status, until the operator removes their file.
+    /// Appends the warnings to the file `to-check.txt`. `matriarch status` reports a problem until the
+    /// operator removes that file.
     func leaveToOperator(_ warnings: [String]) throws {
         guard let directory, !warnings.isEmpty else { return }
         let path = "\(directory)/\(Self.openWarnings)"

@@ -1,19 +1,23 @@
 internal import Config
 internal import Platform
 
-/// What a successful run of pg_upgrade has warned of, and the files that it has written.
+/// The output of a successful run of pg_upgrade, parsed into warnings, together with the report files that
+/// the warnings refer to.
 struct UpgradeOutput {
     struct Warning {
-        /// The name of the check and pg_upgrade's explanation, on one line.
+        /// The name of pg_upgrade's check and its explanation of the warning, joined into one line.
         var text: String
-        /// The file that the explanation names, with its content; nil when it names none.
+        /// The path and the content of the report file that the warning refers to; nil if the warning refers
+        /// to no existing file.
         var file: (path: String, content: String)?
     }
 
     let said: String
     let warnings: [Warning]
 
-    /// - Parameter directory: where pg_upgrade ran.
+    /// Parses pg_upgrade's output `said`, and reads the report files that its warnings refer to.
+    ///
+    /// - Parameter directory: The working directory of pg_upgrade, against which relative paths are resolved.
     init(_ said: String, in directory: String) throws {
         self.said = said
         warnings = try Self.warnings(in: said).map { text in
@@ -26,8 +30,9 @@ struct UpgradeOutput {
         }
     }
 
-    /// A check that has something to say ends its line with `warning` or `notice`, and one paragraph follows.
-    /// Other warnings are paragraphs that begin with `WARNING:`.
+    /// Extracts the warnings from pg_upgrade's output, each as one line. There are two forms. A check whose
+    /// result line ends in `warning` or `notice` is followed by one paragraph of explanation. Other warnings
+    /// are paragraphs that begin with `WARNING:` or `pg_upgrade: warning:`.
     static func warnings(in said: String) -> [String] {
         var found: [[Substring]] = []
         var isOpen = false
@@ -44,16 +49,18 @@ struct UpgradeOutput {
                 found[found.count - 1].append(line)
             }
         }
-        // The server repeats its warnings for each session.
+        // Remove duplicates, because the server repeats its warnings for each session that pg_upgrade opens.
         var seen: Set<String> = []
         return found.map { $0.flatMap { $0.split(whereSeparator: \.isWhitespace) }.joined(separator: " ") }
             .filter { seen.insert($0).inserted }
     }
 
-    /// Keeps the output and the files. `delete_old_cluster.sh` is not kept on purpose: the directory that it
-    /// deletes holds the new data by then.
+    /// Saves pg_upgrade's output and the report files of its warnings in `notes`. The script
+    /// `delete_old_cluster.sh` is deliberately not saved, because the directory that it deletes holds the new
+    /// data after the upgrade.
     ///
-    /// - Returns: the warnings for the operator, each with the kept file's path and its first lines.
+    /// - Returns: The warnings for the operator. A warning with a report file includes the path of the saved
+    ///   copy and the file's first lines.
     func keep(in notes: UpgradeNotes) throws -> [String] {
         try notes.begin()
         try notes.keep(said, as: "pg_upgrade.log")
@@ -66,10 +73,12 @@ struct UpgradeOutput {
         }
     }
 
-    /// The warnings whose end the agent can't see. It does see extensions being updated, and indexes being
-    /// rebuilt.
+    /// Returns the warnings for which the agent can't detect that the operator has resolved them. Warnings
+    /// about extensions to update and about tracked indexes to rebuild are omitted, because the agent
+    /// monitors that work itself.
     ///
-    /// - Parameter watchedIndexes: the indexes of the alarm `reindex-needed`, by `watchedIndex`.
+    /// - Parameter watchedIndexes: The indexes that the alarm `reindex-needed` tracks, each in the format of
+    ///   `watchedIndex`.
     func unwatchedWarnings(watchedIndexes: Set<String>) -> [String] {
         warnings.compactMap { warning in
             guard let (path, content) = warning.file else { return warning.text }

@@ -1,8 +1,10 @@
 internal import Supervision
 
-/// What `pg_upgrade` refuses or loses, and a copy of the schema does not show.
+/// Finds the things on the primary that would make `pg_upgrade` fail or that it would not preserve, such as
+/// prepared transactions and replication slots. A trial upgrade on a copy of the schema can't reveal these
+/// problems.
 struct UpgradeRefusals {
-    /// A session on the primary.
+    /// A superuser session on the primary.
     let session: Connection
 
     func all() throws -> [Finding] { try refusals() + losses() + logicalReplication() }
@@ -31,7 +33,8 @@ struct UpgradeRefusals {
     }
 
     private func losses() throws -> [Finding] {
-        // pg_dumpall leaves these out. Their values may be secrets.
+        // pg_dumpall omits settings that were made with ALTER ROLE ALL. Only their names are reported,
+        // because their values may be secrets.
         let defaults = try found(
             """
             select split_part(entry, '=', 1) from pg_db_role_setting, unnest(setconfig) entry
@@ -79,7 +82,8 @@ struct UpgradeRefusals {
         return subscriptions + slots
     }
 
-    /// One finding whose text is followed by all names that the query returns; none without a name.
+    /// Runs the query `question`, and returns one finding that consists of `text` followed by the names that
+    /// the query returned. It returns no finding if the query returns no rows.
     private func found(
         _ question: String, _ severity: Finding.Severity, _ subject: String, _ text: String, remedy: String
     ) throws -> [Finding] {

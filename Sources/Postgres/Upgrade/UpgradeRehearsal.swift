@@ -1,12 +1,14 @@
 internal import Platform
 internal import Supervision
 
-/// Runs `pg_upgrade --link`, with all its checks, on a copy of the schema. With links its time depends on the
-/// schema, and not on the rows.
+/// Tests a major upgrade by running `pg_upgrade --link`, with all its checks, on a copy of the schema without
+/// rows. The test also predicts the duration of the real upgrade, because in link mode that duration depends
+/// on the schema and not on the amount of data.
 struct UpgradeRehearsal {
     let instance: PostgresInstance
     let source: UpgradeSource
-    /// Empty and stopped.
+    /// The temporary cluster of the new version that is the target of the test. It must be empty, and its
+    /// server must be stopped.
     let new: ScratchCluster
 
     func run(_ report: inout UpgradeReport) throws {
@@ -28,14 +30,17 @@ struct UpgradeRehearsal {
             }
         }
         let converted = BootClock.now()
-        // With no rows, nearly all files are catalogs. A standby needs about as long again to unpack them.
+        // Also measure how long it takes to pack the catalogs for the standbys. The copy has no rows, so
+        // nearly all its files are catalogs. That time is counted twice, because a standby needs about as
+        // long to unpack them.
         let archive = UpgradeCheck(instance).place.directory + "/catalogs.tar.gz"
         try CatalogArchive.tar(["."], in: new.instance.dataDirectory, to: archive)
         report.seconds = Double((began.elapsed + converted.elapsed).milliseconds) / 1000
     }
 
-    /// The dump usually lacks the schema `matriarch`, but a view may need it. The dump creates its databases
-    /// from `template0`.
+    /// Creates the schema `matriarch` and its function in the temporary cluster `old`, before the dump is
+    /// loaded. The dump usually omits that schema, but a user's view may depend on it. `template0` gets the
+    /// schema too, because the dump creates its databases from `template0`.
     private func createFunctions(in old: ScratchCluster, by session: Connection) throws {
         let deadline = Deadline.after(UpgradeSource.queryTimeout)
         _ = try session.query("alter database template0 allow_connections true", until: deadline)
@@ -46,7 +51,9 @@ struct UpgradeRehearsal {
         _ = try session.query("alter database template0 allow_connections false", until: deadline)
     }
 
-    /// Leaves out what would reach beyond the copy: tablespaces, subscriptions and passwords.
+    /// Copies the schema of all databases into the temporary cluster `old`, and returns a warning if some
+    /// statements failed. Tablespaces, subscriptions and role passwords are omitted, so that the copy uses no
+    /// real directory, connects to no publisher, and holds no role's password.
     private func copySchema(to old: ScratchCluster) throws -> [Finding] {
         let dump = UpgradeCheck(instance).place.directory + "/schema.sql"
         let database = try instance.openSession(until: .after(.seconds(5))).database

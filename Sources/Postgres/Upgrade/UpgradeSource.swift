@@ -2,35 +2,43 @@ internal import Config
 internal import Platform
 internal import Supervision
 
-/// What the running Postgres says of itself that matters to `pg_upgrade`.
+/// The properties of the running, old-version Postgres that matter for `pg_upgrade`, read through SQL.
 struct UpgradeSource {
     static let queryTimeout = Duration.seconds(60)
 
-    /// The role that `initdb` made. `pg_upgrade` works as no other.
+    /// The name of the bootstrap superuser, which `initdb` created. `pg_upgrade` must connect as this role.
     let firstRole: String
     let hasChecksums: Bool
-    /// The arguments for `initdb` that give the encoding and the locale of `template0`.
+    /// The `initdb` arguments that reproduce the encoding and the locale of `template0`.
     let locale: [String]
-    /// What a server needs to load the schema.
+    /// The settings that a temporary server needs in order to load the schema, such as
+    /// `shared_preload_libraries`.
     let neededSettings: [SettingLine]
-    /// What the control file and the WAL record, and slots need. Standbys and slots depend on these values.
+    /// The settings that Postgres records in the control file and the WAL, and those that replication slots
+    /// require. The new cluster must get the same values, because standbys and slots depend on them.
     let recordedSettings: [SettingLine]
     let archiveMode: [SettingLine]
-    /// Whether WAL goes into an archive that keeps it.
+    /// Whether Postgres really archives its WAL: `archive_mode` is not off, and there is an `archive_library`
+    /// or an `archive_command` that does something.
     let archives: Bool
-    /// The settings of Postgres itself that a file sets, each with its file and line.
+    /// The built-in settings that are set in a configuration file, each with its location as `file:line`. The
+    /// settings of extensions are not included.
     let settings: [(name: String, place: String)]
-    /// The libraries that sessions or the archiver load, each list with the file or the owner that sets it.
+    /// The configured values of `session_preload_libraries`, `local_preload_libraries` and `archive_library`.
+    /// `list` is the value, and `place` is the file, role or database that sets it.
     let libraries: [(setting: String, list: String, place: String)]
     let subscriptions: Int
-    /// What is in use here and gone from 19 on, each with its remedy.
+    /// The features in use that PostgreSQL 19 has removed, each with advice on how to stop using it.
     let legacies: [(use: String, remedy: String)]
-    /// What a copy of the schema does not show.
+    /// The upgrade problems that a trial upgrade on a copy of the schema would not reveal (see
+    /// `UpgradeRefusals` and `VersionChange`).
     private(set) var refusals: [Finding]
-    /// The databases that use each extension.
+    /// The names of the databases that use each extension, keyed by the extension's name.
     private(set) var extensions: [String: [String]] = [:]
-    /// For each library that contains functions in C, the databases that have such functions.
+    /// The names of the databases that have C functions from each shared library, keyed by the library.
     private(set) var functionLibraries: [String: [String]] = [:]
+    /// The total size, in bytes, of the system catalogs of all databases, without large objects and shared
+    /// catalogs.
     private(set) var catalogBytes: UInt64 = 0
 
     private static let legaciesQuestion = """

@@ -1,14 +1,16 @@
 internal import Platform
 internal import Supervision
 
-/// Gathers the planner's statistics after a major upgrade, while clients are back already.
+/// Gathers planner statistics after a major upgrade. It runs while the primary is already serving clients
+/// again.
 struct UpgradeStatistics {
     let context: OperationContext
 
     private var instance: PostgresInstance { context.instance }
 
-    /// `vacuumdb` stops at the first table that can't be analyzed, and before PostgreSQL 19 it leaves out
-    /// partitioned tables, which autovacuum never analyzes either. So a second pass does what is left.
+    /// Runs `vacuumdb` on all databases, and then analyzes the remaining tables one by one. The second pass
+    /// is needed because `vacuumdb` stops at the first table that can't be analyzed. Before PostgreSQL 19,
+    /// `vacuumdb` also skips partitioned tables, which autovacuum never analyzes either.
     func gather() throws {
         let isStopped = try !runVacuumdb()
         var failures: [String] = []
@@ -20,11 +22,14 @@ struct UpgradeStatistics {
         try UpgradeNotes(instance, major: instance.version.major).leaveToOperator(failures)
     }
 
-    /// - Returns: false when a statement has failed.
+    /// Runs `vacuumdb --analyze-in-stages` on all databases.
+    ///
+    /// - Returns: False if `vacuumdb` stopped early because a SQL statement failed. Any other failure is
+    ///   thrown.
     private func runVacuumdb() throws -> Bool {
         let kept = instance.version.has(.upgradeKeepsStatistics) ? ["--missing-stats-only"] : []
         let server = "--maintenance-db=\(instance.localParameters.asConnectionString)"
-        // Clients keep half of the cores.
+        // Use only half of the CPU cores, and leave the rest to the clients.
         let pace = ["--jobs=\(ScratchCluster.jobs / 2)", "--echo"]
         var statements = 0
         let (isSuccess, said) = try instance.attempt(
@@ -40,9 +45,11 @@ struct UpgradeStatistics {
         return isSuccess
     }
 
-    /// Before PostgreSQL 18, analyzing a partitioned table also analyzes all that is below it.
+    /// Analyzes the partitioned tables of one database and, if `withPlainTables` is true, also its ordinary
+    /// tables and materialized views. Before PostgreSQL 18, analyzing a partitioned table also analyzes all
+    /// its partitions, so only top-level partitioned tables are selected there.
     ///
-    /// - Returns: a sentence for each table that can't be analyzed.
+    /// - Returns: An error message for each table that can't be analyzed.
     private func analyzeRest(of database: String, withPlainTables: Bool) throws -> [String] {
         func open() throws -> Connection {
             let deadline = Deadline.after(.seconds(15))
@@ -62,7 +69,8 @@ struct UpgradeStatistics {
         for row in try UpgradeSource.rows(question, by: session) {
             let (oid, table) = (row[0], row[1])
             context.tell(.progress("the table \(table) in the database \(database) is being analyzed"))
-            // The server fills the name in, because a name in SQL_ASCII need not be valid text.
+            // The table is passed by its OID, and the server looks up the name. In a SQL_ASCII database the
+            // name may not be valid UTF-8, and so could not be sent back unchanged.
             let statement =
                 "do $$ begin execute 'analyze \(hasOnly ? "only " : "")' || \(oid)::regclass; "
                 + "end $$"
@@ -70,7 +78,7 @@ struct UpgradeStatistics {
                 as PostgresError where error.state.map({ !Self.mayPass($0) }) == true
             {
                 session = try open()
-                // The table may have been dropped meanwhile.
+                // A failure is not reported if the table was dropped after the list of tables was read.
                 if try UpgradeSource.rows(
                     "select 1 from pg_class where "
                         + "oid = \(oid)", by: session
@@ -86,6 +94,7 @@ struct UpgradeStatistics {
         return failures
     }
 
-    /// A deadlock, exhausted resources and a shutdown are no faults of the table: the step is repeated.
+    /// Returns whether an error is temporary: a deadlock, a lack of resources or a shutdown. Such an error is
+    /// not caused by the table, so it is thrown, and the whole step is retried later.
     private static func mayPass(_ state: SQLState) -> Bool { ["40", "53", "57"].contains(state.category) }
 }

@@ -3,8 +3,9 @@ internal import Platform
 internal import Supervision
 internal import Synchronization
 
-/// Carries out one step of a major upgrade (protocol: Major upgrade). Each step first reads how far the files
-/// have got, because the report by which it was ordered may be outdated.
+/// Performs one step of a major upgrade on this member (protocol: Major upgrade). A step that changes files
+/// first reads the upgrade's progress from disk, because the decision to run the step may be based on an
+/// outdated status report.
 struct UpgradeStep {
     let plan: UpgradePlan
     let context: OperationContext
@@ -28,6 +29,8 @@ struct UpgradeStep {
         }
     }
 
+    /// Builds a standby's data directory for the new version. It consists of the upgraded catalogs, fetched
+    /// from `member`, and of hard links to the standby's own data files.
     private func relink(from member: MemberID) throws {
         if try files.record(of: plan)?.stage.system != nil { return }
         try context.requireStopped("linking the files")
@@ -36,12 +39,14 @@ struct UpgradeStep {
         try CatalogArchive(files: files, major: plan.programs.major).unpack(on: control) {
             try fetch($0, from: member)
         }
-        // Whatever happens from here on, this data cannot start as a primary.
+        // Create `standby.signal` immediately, so that this data can't start as a primary even if a later
+        // step fails.
         try Files.replaceDurably(files.newData + "/standby.signal", [])
         var new = instance
         new.binDirectory = record.programs
         let converted = try ControlData.read(new, directory: files.newData)
-        // The control file is the primary's, and the tables are this member's own.
+        // The new control file comes from the primary, but the table files are this member's own. So the
+        // properties in the old and the new control file must match.
         if let difference = control.properties.differences(from: converted.properties).first {
             throw Impossible(difference.text(on: "this member", and: member.name))
         }
@@ -69,8 +74,9 @@ struct UpgradeStep {
         }
     }
 
-    /// Only Postgres' own files are exchanged: settings, certificates and the link to the WAL stay. An
-    /// interrupted installation is continued.
+    /// Replaces the old version's files in the data directory with those of the new version. Only Postgres'
+    /// own files are exchanged: configuration files, certificates and a symbolic link for `pg_wal` stay in
+    /// place. If an earlier call was interrupted, this call continues its work.
     private func install() throws {
         let doing = "changing to PostgreSQL \(plan.programs.major)"
         guard var record = try files.record(of: plan), record.stage.system != nil else {
@@ -92,7 +98,9 @@ struct UpgradeStep {
         try files.advance(&record, to: .installed)
     }
 
-    /// The pushes of WAL fail until this is done, and each holds pgBackRest's lock for a moment.
+    /// Runs `pgbackrest stanza-upgrade`, which registers the new Postgres version in a backup repository. WAL
+    /// archiving fails until that is done. Each failing push holds pgBackRest's lock for a moment, so the
+    /// command is retried while the lock is held.
     private func tell(_ rank: RepositoryRank, _ policy: BackupPolicy?) throws {
         guard let policy else { return }
         let tool = PgBackRest(instance, stanza: policy.repository.stanza, rank: rank)
@@ -110,7 +118,10 @@ struct UpgradeStep {
         }
     }
 
-    /// A repository that can't be reached does not delay the statistics, and they are gathered once.
+    /// Does the primary's work after the upgrade: it updates the backup repositories and, if `analyzes` is
+    /// true, gathers planner statistics. A repository's error is thrown only at the end, so that an
+    /// unreachable repository does not prevent the statistics. A retry of this step does not gather the
+    /// statistics again.
     private func maintain(analyzes: Bool, _ first: BackupPolicy?, _ second: BackupPolicy?) throws {
         let repository = Result {
             let other = Result { try tell(.second, second) }

@@ -1,22 +1,27 @@
 internal import Supervision
 
-/// Something that a major upgrade breaks or loses without a word from pg_upgrade, and the query that finds
-/// the affected objects beforehand (docs/internals/postgres-versions.md).
+/// Describes one incompatibility between PostgreSQL major versions about which pg_upgrade gives no warning.
+/// It includes the query that finds the affected objects before the upgrade
+/// (docs/internals/postgres-versions.md).
 struct VersionChange {
+    /// Where the query for the affected objects must be run.
     enum Scope {
+        /// The query is run once, in any database.
         case server
-        /// The query is run in each database.
+        /// The query is run once in each database.
         case database
     }
 
     let scope: Scope
-    /// Whether an upgrade from the first major version to the second is affected.
+    /// A function that returns whether the incompatibility affects an upgrade from the major version `old` to
+    /// the major version `new`.
     let applies: @Sendable (_ old: Int, _ new: Int) -> Bool
     var severity = Finding.Severity.warning
     let subject: String
-    /// The names that the query returns follow this text.
+    /// The message of the finding. The names of the affected objects are appended to it.
     let text: String
     let remedy: String
+    /// The SQL query that returns the names of the affected objects.
     let question: String
 
     private static let mostNames = 20
@@ -140,7 +145,9 @@ struct VersionChange {
                 select from pg_opclass o where o.oid = any(indclass::oid[]) and opcname ~ '_trgm_ops$')
             """)
 
-    /// The rehearsal has no tablespaces.
+    /// The check for tablespace names that contain a line break. pg_upgrade rejects these names itself, but
+    /// the trial upgrade (`UpgradeRehearsal`) would not reveal that, because its copy of the schema has no
+    /// tablespaces.
     private static let lineBreaks = VersionChange(
         scope: .server, applies: since(19), severity: .alarm, subject: "tablespaces",
         text: "pg_upgrade refuses tablespaces with a line break in their names",

@@ -1,23 +1,29 @@
 internal import Platform
 internal import Supervision
 
-/// Brings the `InheritedWAL` into the archive, as far as one round gets.
+/// Archives the WAL files that this primary inherited from former primaries (`InheritedWAL`). Postgres itself
+/// archives only the WAL that it wrote as a primary, so these files could otherwise leave a gap in the
+/// archive.
+///
+/// One value does the work of one *round*, which is one run of the periodic job `ArchiveRound`. A *mark* is a
+/// `.ready` or `.done` file in `pg_wal/archive_status`.
 struct ArchiveBacklog {
     let primary: ArchivingPrimary
     let own: OwnWAL.Survey
     let context: OperationContext
     var memory: ArchiveMemory
 
-    /// The archive is complete up to here at most; nil when no inherited file is outstanding.
+    /// The LSN at which the earliest inherited file that is still unarchived begins. The archive is complete
+    /// up to this LSN at most. The value is nil when no inherited file is outstanding.
     private(set) var firstOpen: LSN?
-    /// Another round would get further at once.
+    /// Whether this round left work that another round could continue immediately.
     private(set) var hasWorkLeft = false
     private var others: SiblingWAL
     private var failures: [String] = []
     private var missing: [String] = []
     private var differing: [String] = []
 
-    /// A round gives up on an archive that has failed so often.
+    /// After this number of failures to archive a file, the round attempts no further files.
     private static let mostFailures = 3
     private static let siblingTimeout = Duration.seconds(60)
     private static let longestFileLimit = Duration.seconds(960)
@@ -33,7 +39,8 @@ struct ArchiveBacklog {
     private var marks: ArchiveMarks { ArchiveMarks(context.wal) }
     private var inherited: InheritedWAL { primary.inherited }
 
-    /// Nil with an `archive_library`.
+    /// The runner for the primary's `archive_command`; nil if Postgres archives with an `archive_library`
+    /// instead.
     private var command: ArchiveCommand? {
         guard primary.subject.library.isEmpty else { return nil }
         return ArchiveCommand(text: primary.subject.command, context: context, limit: memory.fileLimit)
@@ -41,6 +48,8 @@ struct ArchiveBacklog {
 
     var failure: String? { failures.first }
 
+    /// A message for the operator about inherited files that no member has, or that the archive holds with
+    /// different content; nil if this round found no such file.
     var gap: String? {
         func list(_ names: [String]) -> String {
             names.count == 1
@@ -60,10 +69,14 @@ struct ArchiveBacklog {
         return parts.isEmpty ? nil : parts.joined(separator: "; ") + ": take a new base backup"
     }
 
+    /// Archives the inherited history files and segments, and begins no further file after the deadline
+    /// `end`.
+    ///
+    /// - Parameter known: The LSN up to which the archive is known to be complete; nil if no member knows.
     mutating func work(from known: LSN?, until end: Deadline) throws {
         let start = known ?? localStart
-        // Older history files are missing if the archive began later than they did. Where the archive can be
-        // asked, that is cheap to repair.
+        // The archive lacks older history files if archiving was turned on after they were written. If the
+        // command lets the agent check what the archive has, it is cheap to archive those files too.
         let canLook = command?.canLook == true
         let histories = inherited.histories.filter {
             $0.begin >= start || (canLook && Files.exists("\(context.wal.path)/\($0.name)"))
@@ -86,7 +99,8 @@ struct ArchiveBacklog {
         }
     }
 
-    /// Where to begin when no member knows how far the archive is complete.
+    /// The LSN at which the work begins when no member knows how far the archive is complete. It is the start
+    /// of the WAL that this member retains, or of an earlier segment that is marked `.ready`.
     private var localStart: LSN {
         let bytes = inherited.segmentBytes
         let marked = own.ready.compactMap { WALNames.segment($0, segmentBytes: bytes) }
@@ -94,14 +108,17 @@ struct ArchiveBacklog {
         return marked.reduce(start) { min($0, LSN($1.number * bytes)) }
     }
 
-    /// Takes from the archiver what it fails on and need not archive: marks that a rewind has copied or an
-    /// earlier primary has left, for files that are in the archive already or on a dead branch.
+    /// Unblocks Postgres' archiver when it keeps failing on a file of another timeline, because the archiver
+    /// never skips a file. This function marks as `.done` the files that need no archiving: they are in the
+    /// archive already, or belong to an abandoned timeline. Their `.ready` marks were copied by a rewind, or
+    /// were left by an earlier primary.
     private mutating func unblockArchiver(needing needed: Set<String>) throws {
         guard let blocker = own.blocker else { return }
         for name in own.ready where inherited.includes(name) {
             let isSettled = memory.settled.contains(name)
             let isOther = !needed.contains(name)
-            // A `.partial` segment or a backup label is kept for as long as the archive is known to lack it.
+            // A `.partial` segment or a backup label has a name longer than 24 characters. Such a file keeps
+            // its `.ready` mark for as long as the archive is known to lack the file.
             if isOther, name.utf8.count > 24, name == blocker, let command, command.canLook,
                 case .failed = try attempt({ try command.archive(name) })
             {
@@ -113,7 +130,10 @@ struct ArchiveBacklog {
         }
     }
 
-    /// - Returns: whether the file is in the archive now, or is reported.
+    /// Archives one inherited file, unless it is archived already or is left to Postgres' archiver.
+    ///
+    /// - Returns: Whether the file needs no more work, because it is in the archive now or is reported as a
+    ///   gap.
     private mutating func settle(_ file: InheritedWAL.File) throws -> Bool {
         let name = file.name
         let canLook = command?.canLook == true
@@ -123,7 +143,8 @@ struct ArchiveBacklog {
                 return false
             }
             memory.awaited.remove(name)
-            // The mark keeps the file from being removed, so it stays while the archive is known to lack it.
+            // The `.ready` mark keeps Postgres from removing the file. So if the agent can check what the
+            // archive has, the mark stays until the file is archived.
             if !canLook { try marks.markDone(name) }
         } else if memory.awaited.contains(name) || (!inherited.includes(name) && !canLook) {
             return true
@@ -140,14 +161,15 @@ struct ArchiveBacklog {
         guard try Files.exists(path) || (file.kind == .segment && others.fetch(name)) else {
             return giveUp(on: file)
         }
-        // A failing archiver takes nothing, and a refusal during an outage says nothing.
+        // While Postgres' archiver is failing, it would not process this file. A refusal by the command
+        // during such an outage would not show whether the archive has the file either.
         if own.failure != nil, command?.canLook != true { return false }
         let (command, archiver, limit) = (command, primary.archiver, memory.fileLimit)
         let verdict = try attempt {
             try command?.archive(name, isPlaceholder: file.kind == .placeholder)
                 ?? archiver.archive(name, within: limit)
         }
-        // Postgres may have recycled the file while it was being read.
+        // Postgres may have recycled the file while it was being archived, so the result can't be trusted.
         guard Files.exists(path) else {
             hasWorkLeft = true
             return false
@@ -166,7 +188,9 @@ struct ArchiveBacklog {
         return true
     }
 
-    /// - Returns: false while another member may still bring the file.
+    /// Records a file that neither this member nor another member has as a gap in the archive.
+    ///
+    /// - Returns: False, without recording the gap, while another member may still supply the file.
     private mutating func giveUp(on file: InheritedWAL.File) -> Bool {
         let end = memory.siblingsAwaitedUntil ?? Deadline.after(Self.siblingTimeout)
         memory.siblingsAwaitedUntil = end

@@ -1,32 +1,36 @@
 internal import Glibc
 internal import Platform
 
-/// What became of a WAL file that was offered to the archive.
+/// The result of an attempt to put one WAL file into the archive.
 enum ArchiveVerdict: Hashable {
-    /// The archive has the file, from now or from before.
+    /// The archive has the file, either from this attempt or from an earlier one.
     case archived
-    /// The archive keeps other bytes under this name.
+    /// The archive already has a file of this name, but with different content.
     case differs
-    /// The archive did not take the file, and does not say whether it has the name already.
+    /// The archive did not accept the file. It is unknown whether the archive is broken or already has a file
+    /// of this name.
     case refused
-    /// The archive lacks the file.
+    /// The attempt failed for the given reason, and the file does not count as archived.
     case failed(String)
 }
 
-/// Runs `archive_command` as Postgres' archiver does: by a shell in the data directory.
+/// Runs `archive_command` in the same way as Postgres' archiver: through a shell, in the data directory.
 ///
-/// Two kinds of command tell what the archive has: pgBackRest, and one that begins with `test ! -f PATH &&`.
+/// With two kinds of command, the agent can also find out whether the archive already has a file: a call of
+/// pgBackRest, and a command that begins with `test ! -f PATH &&`.
 struct ArchiveCommand {
     let text: String
     let context: OperationContext
-    /// A command that runs longer is killed.
+    /// The timeout for one run of the command. The command is killed when the timeout expires.
     let limit: Duration
 
     struct TimedOut: Error {}
 
-    /// pgBackRest's exit status for a name that it has with another checksum.
+    /// The exit status with which pgBackRest reports that the archive has a file of the same name with a
+    /// different checksum.
     private static let otherBytes: Int32 = 45
-    /// Postgres' own name for a fetched history file. It removes a leftover.
+    /// The temporary path for a history file that is fetched from the archive. Postgres uses the same path
+    /// during recovery, and so removes the file if the agent leaves it behind.
     private static let fetched = "pg_wal/RECOVERYHISTORY"
 
     static func doesNothing(_ text: String) -> Bool {
@@ -34,10 +38,14 @@ struct ArchiveCommand {
         return ["", "true", "/bin/true", "/usr/bin/true", ":"].contains(words.joined(separator: " "))
     }
 
-    /// Whether a name that the archive has can be told from a failure.
+    /// Whether this command lets the agent distinguish "the archive already has a file of this name" from a
+    /// real failure.
     var canLook: Bool { guardedPath != nil || pgBackRest != nil }
 
-    /// - Parameter isPlaceholder: the file must not replace one of the same name.
+    /// Archives the file `name` from `pg_wal`.
+    ///
+    /// - Parameter isPlaceholder: Whether the file must not replace an archived file of the same name. This
+    ///   applies to a placeholder, a history file that only fills an unused timeline number.
     func archive(_ name: String, isPlaceholder: Bool = false) throws -> ArchiveVerdict {
         if let guardedPath, let found = try look(for: name, at: guardedPath, isPlaceholder) { return found }
         if isPlaceholder, let pgBackRest, let found = try fetch(name, by: pgBackRest.get) { return found }
@@ -46,7 +54,8 @@ struct ArchiveCommand {
         if pgBackRest != nil {
             return exit == .status(Self.otherBytes) ? .differs : .failed("\(BackupError(exit, said: said))")
         }
-        // A former primary may have been quicker.
+        // A former primary may have archived the same file since the first check, which would explain the
+        // failure.
         if let guardedPath, let found = try look(for: name, at: guardedPath, isPlaceholder) { return found }
         guard canLook else {
             Log.info("archive_command failed for a WAL file", [("file", name), ("error", said)])
@@ -55,9 +64,9 @@ struct ArchiveCommand {
         return .failed("archive_command: \(cause(exit, said))")
     }
 
-    /// Runs the command as it is.
+    /// Runs the operator's unmodified command on the file `name`, in order to capture its error message.
     ///
-    /// - Returns: its error; nil when the archive has the file now.
+    /// - Returns: The error message; nil if the command succeeded, so that the archive has the file now.
     func failure(on name: String) throws -> String? {
         do {
             let (exit, said) = try run(text, name)
@@ -65,8 +74,11 @@ struct ArchiveCommand {
         } catch is TimedOut { return "the archive command did not finish within \(limit)" }
     }
 
-    /// Everybody can read the status, and a program may repeat its arguments. So the words of the command
-    /// that might be secrets are hidden, and only the kept log has them.
+    /// Builds the error message for a failed command from its exit status and its output.
+    ///
+    /// The message appears in the cluster status, which everybody can read, and a program may print its own
+    /// arguments. So every word of the command that might be a secret is hidden. The full output goes only to
+    /// a log file.
     private func cause(_ exit: ChildProcess.Exit, _ said: String) -> String {
         let words = text.split { $0.isWhitespace || "='\";&|".contains($0) }
             .filter { $0.count >= 6 && !$0.hasPrefix("/") && !$0.hasPrefix("-") && !$0.contains("%") }
@@ -79,16 +91,20 @@ struct ArchiveCommand {
 
     // MARK: test ! -f
 
-    /// The shell's word for the file whose existence makes the command refuse.
+    /// For a command that begins with `test ! -f PATH &&`, the unexpanded shell text of `PATH`; nil for any
+    /// other command. Such a command fails if the file at `PATH` exists.
     private var guardedPath: Substring? {
         let test = #/\s*(?:test|\[)\s+!\s+-[ef]\s+([^&|;]*%f[^&|;\s]*)(?:\s+\])?\s*&&/#
         return text.prefixMatch(of: test)?.1
     }
 
-    /// A shell looks, because an archive on the network may hang. A file of another size is compressed or
-    /// encrypted, unless it is the beginning of ours.
+    /// Compares the local WAL file `name` with the archived file at `path`. The comparison runs in a shell
+    /// with a timeout, because an archive on a network file system may hang.
     ///
-    /// - Returns: nil when there is no such file.
+    /// An archived file of a different size is assumed to be compressed or encrypted, and counts as archived.
+    /// The exception is a file that equals the beginning of the local file: that copy is incomplete.
+    ///
+    /// - Returns: Nil if the archive has no file at `path`.
     private func look(for name: String, at path: Substring, _ isPlaceholder: Bool) throws -> ArchiveVerdict? {
         let script = """
             set -- \(path); test -e "$1" || exit 10
@@ -112,7 +128,11 @@ struct ArchiveCommand {
 
     // MARK: pgBackRest
 
-    /// An asynchronous push would wait for a `.ready` mark. A fetch refuses the options of a push.
+    /// The `archive-push` and `archive-get` commands that are derived from the operator's pgBackRest command;
+    /// nil if the command does not call `pgbackrest archive-push`.
+    ///
+    /// The push is made synchronous, because an asynchronous push handles only files with a `.ready` status
+    /// file. The options that are specific to a push are removed from `archive-get`, which would reject them.
     private var pgBackRest: (push: String, get: String)? {
         guard let call = text.firstMatch(of: #/(pgbackrest[^&|;]*\s)archive-push(\s[^&|;>]*)/#) else {
             return nil
@@ -128,9 +148,10 @@ struct ArchiveCommand {
         return ("\(before)\(push)\(after)", "\(before)\(get)")
     }
 
-    /// pgBackRest overwrites history files, so it is asked first.
+    /// Checks whether pgBackRest's repository has the history file `name`, by fetching the file. This check
+    /// comes before a push, because pgBackRest would overwrite an archived history file.
     ///
-    /// - Returns: nil when it lacks the file.
+    /// - Returns: Nil if the repository lacks the file.
     private func fetch(_ name: String, by command: String) throws -> ArchiveVerdict? {
         let (exit, said) = try run(command, name)
         try Files.removeDurably(context.instance.data(Self.fetched))

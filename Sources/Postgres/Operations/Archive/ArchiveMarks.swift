@@ -1,16 +1,18 @@
 internal import Glibc
 internal import Platform
 
-/// The files in `pg_wal/archive_status`, by which Postgres' archiver knows what to do.
+/// Reads and changes the `.ready` and `.done` files (*marks*) in `pg_wal/archive_status`, which tell
+/// Postgres' archiver which WAL files to archive.
 ///
-/// A standby marks all that it receives as done. So only on a primary's own timeline does that mark prove
-/// anything.
+/// A standby marks all WAL that it receives as `.done` without archiving it. So a `.done` mark proves that a
+/// file is archived only if the file belongs to the primary's own timeline.
 struct ArchiveMarks {
     private let path: String
 
     init(_ wal: WALDirectory) { path = wal.path + "/archive_status" }
 
-    /// The names that wait for the archiver, in its order: history files first.
+    /// Returns the names of the WAL files that are marked `.ready`, in the order in which the archiver
+    /// processes them: history files first.
     func ready() throws -> [String] {
         let names = try Files.list(path).filter { $0.hasSuffix(".ready") }.map { String($0.dropLast(6)) }
             .sorted()
@@ -20,14 +22,16 @@ struct ArchiveMarks {
     func isReady(_ name: String) -> Bool { Files.exists("\(path)/\(name).ready") }
     func isDone(_ name: String) -> Bool { Files.exists("\(path)/\(name).done") }
 
-    /// For how long the file has had its `.ready` mark; nil without one.
+    /// Returns the number of seconds since the WAL file `name` was marked `.ready`; nil if it has no such
+    /// mark.
     func secondsWaited(_ name: String) -> Int64? {
         Files.stamp("\(path)/\(name).ready").map {
             max(0, WallClock.now().seconds - Int64($0.changed / 1_000_000_000))
         }
     }
 
-    /// Does nothing where the archiver was quicker.
+    /// Renames the file's `.ready` mark to `.done`. It does nothing if the `.ready` mark is gone, as when the
+    /// archiver has just archived the file.
     func markDone(_ name: String) throws { _ = try move("\(name).ready", to: "\(name).done") }
 
     func addDone(_ name: String) throws { _ = try Files.append("\(path)/\(name).done", []) }
@@ -37,7 +41,9 @@ struct ArchiveMarks {
         _ = try Files.append("\(path)/\(name).ready", [])
     }
 
-    /// - Returns: false when there is no such mark.
+    /// Renames a file in `archive_status`.
+    ///
+    /// - Returns: False if the file `mark` does not exist.
     private func move(_ mark: String, to other: String) throws(SystemError) -> Bool {
         if rename("\(path)/\(mark)", "\(path)/\(other)") == 0 { return true }
         guard errno == ENOENT else {

@@ -1,15 +1,18 @@
 internal import Platform
 internal import Supervision
 
-/// Archives what former primaries did not, and finds how far the archive is complete
-/// (docs/internals/archive.md: Archiving).
+/// One run (a *round*) of the primary's periodic archiving job. It archives the WAL that former primaries
+/// left unarchived, and finds out up to which LSN the archive is complete (docs/internals/archive.md:
+/// Archiving).
 struct ArchiveRound {
     let plan: ArchivePlan
-    /// No further file is begun after this time.
+    /// The time budget of one round. When it is used up, the round does not start on another file.
     var length = Duration.seconds(10)
-    /// An archiver that spends this long on one file hangs.
+    /// The time after which Postgres' archiver is reported as hanging if it is still working on the same
+    /// file.
     var failingTime = Duration.seconds(60)
-    /// In seconds. A segment may wait for `archive_timeout`, within these bounds.
+    /// The bounds, in seconds, of the time for which a segment may wait before the archive is reported as too
+    /// slow. Within these bounds, the allowed time is `archive_timeout`.
     private static let (shortestWait, longestWait): (Int64, Int64) = (20, 60)
 
     func run(in context: OperationContext) throws -> ArchiveOutcome {
@@ -19,7 +22,8 @@ struct ArchiveRound {
         let own = try OwnWAL(primary: primary, context: context).survey(&memory, timeout: failingTime)
         var backlog = ArchiveBacklog(primary, own, siblings: plan.siblings, memory: memory, in: context)
         try backlog.work(from: plan.from, until: .after(length))
-        // Only now, because what is settled as missing must also be reported.
+        // The state is saved only after the work has succeeded. Otherwise a file could be remembered as
+        // missing although the gap was never reported.
         context.verified.note(backlog.memory)
 
         let bytes = primary.inherited.segmentBytes
@@ -29,7 +33,8 @@ struct ArchiveRound {
             upTo: max(upTo, min(plan.from ?? .zero, primary.written)),
             nextAt: isBusy ? primary.written : LSN((primary.segment + 1) * bytes))
         outcome.failure = backlog.failure ?? own.failure ?? slowness(own, timeout: primary.timeout)
-        // No restore gets past a former primary's WAL that is missing, and nobody knows how old that is.
+        // A restore can't get past unarchived WAL of a former primary, and the age of that WAL is unknown. So
+        // in that case a timeout of 0 is passed, for which `ArchiveLag` states no recovery point objective.
         let timeout = backlog.firstOpen == nil ? primary.timeout : 0
         outcome.lag = ArchiveLag(
             segments: own.queue.segments, seconds: own.queue.seconds, archiveTimeout: timeout)
@@ -37,7 +42,8 @@ struct ArchiveRound {
         return outcome
     }
 
-    /// An archive that takes each file in the end may still fall behind.
+    /// Returns a failure message if the oldest unarchived segment has waited too long; otherwise nil. An
+    /// archive can fall behind even if it accepts every file eventually.
     private func slowness(_ own: OwnWAL.Survey, timeout: Int64) -> String? {
         let (segments, seconds) = own.queue
         let allowed = timeout == 0 ? Self.longestWait : min(max(timeout, Self.shortestWait), Self.longestWait)
@@ -46,19 +52,21 @@ struct ArchiveRound {
     }
 }
 
-/// What a round needs to know of the primary, as of its beginning.
+/// The primary's archive settings, timeline and WAL position, as they were at the start of an `ArchiveRound`.
 struct ArchivingPrimary {
     let archiver: Archiver
     let subject: ArchiveMemory.Subject
     let inherited: InheritedWAL
     let systemIdentifier: UInt64
+    /// The LSN up to which the primary has flushed its WAL.
     let written: LSN
-    /// Where the hold on WAL begins.
+    /// The `restart_lsn` of the replication slot that retains unarchived WAL (`ArchiveSlot`); nil if that
+    /// slot is missing or retains no WAL.
     let held: LSN?
-    /// `archive_timeout` in seconds; 0 is off.
+    /// The value of `archive_timeout` in seconds; 0 means that it is turned off.
     let timeout: Int64
 
-    /// The number of the segment that is being written.
+    /// The number of the WAL segment that the primary is writing.
     var segment: UInt64 { written.bytes / inherited.segmentBytes }
 
     init(_ session: Connection, in context: OperationContext) throws {

@@ -1,35 +1,40 @@
 internal import Glibc
 internal import Platform
 
-/// Postgres' own archiver process, on a running primary.
+/// Monitors Postgres' own archiver process on a running primary, and makes it archive single files.
 struct Archiver {
     let context: OperationContext
     let session: Connection
 
-    /// The archiver tries a file this often in a row, a second apart.
+    /// The number of times that Postgres' archiver tries to archive a file, one second apart, before it
+    /// pauses.
     private static let attempts = 3
 
+    /// The values of `failed_count` and `last_failed_wal` in `pg_stat_archiver`.
     struct Failures: Hashable, Sendable {
         var count = 0
         var lastFile: String?
     }
 
-    /// Postgres 14 answers this only when its statistics collector has, and up to half a second behind.
+    /// Reads the archiver's failure counters. On Postgres 14 the query waits for the statistics collector,
+    /// and the result can be up to half a second old.
     func failures() throws -> Failures {
         let question = "select failed_count, last_failed_wal from pg_stat_archiver"
         let row = try session.query(question, until: context.deadline).first
         return Failures(count: row?[0].flatMap { Int($0) } ?? 0, lastFile: row?[1])
     }
 
-    /// Whether it runs no command now.
+    /// Returns whether the archiver is idle, so that it is neither running an archive command nor about to
+    /// retry one.
     func isResting() throws -> Bool {
         let question = "select wait_event from pg_stat_activity where backend_type = 'archiver'"
         let waits = try session.query(question, until: context.deadline).cells
-        // It exits when its shell can't find a program. Between two attempts it waits for no event.
+        // No row also counts as idle, because the archiver exits when its shell can't find a program. Between
+        // two attempts on a file the archiver has no wait event, and so counts as busy.
         return waits.allSatisfy { $0[0] == WaitEvent.archiverMain.rawValue }
     }
 
-    /// Without this the archiver looks for marks once a minute.
+    /// Signals the archiver to check for `.ready` files now. Without a signal it checks only once a minute.
     func wake() throws {
         let question = "select pid from pg_stat_activity where backend_type = 'archiver'"
         guard let pid = try session.query(question, until: context.deadline).value.flatMap({ Int32($0) }),
@@ -38,9 +43,11 @@ struct Archiver {
         try ProcessHandle(entry)?.signal(SIGUSR1)
     }
 
-    /// Has the archiver archive one file, which is the only way to reach an `archive_library`.
+    /// Makes Postgres' archiver archive the file `name`, by marking the file `.ready`. This is the only way
+    /// in which the agent can use an `archive_library`.
     ///
-    /// The mark is taken back unless the file is accepted, because the archiver never passes over a file.
+    /// The `.ready` mark is removed even if archiving fails. The archiver never skips a file, so the file
+    /// would otherwise block all later WAL.
     func archive(_ name: String, within limit: Duration) throws -> ArchiveVerdict {
         let marks = ArchiveMarks(context.wal)
         let before = try failures()
@@ -58,7 +65,7 @@ struct Archiver {
         while ArchiveMarks(context.wal).isReady(name) {
             try context.cancellation.check("archiving")
             let now = try failures()
-            // After its last attempt the archiver is free for the next file.
+            // Wait for the archiver's last attempt, because only then is the archiver free for the next file.
             if now.count >= before.count + Self.attempts {
                 return now.lastFile == name ? .refused : .failed("archive_library fails")
             }

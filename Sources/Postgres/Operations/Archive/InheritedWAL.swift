@@ -1,17 +1,20 @@
 internal import Platform
 internal import Supervision
 
-/// The files that a restore needs and that the primary did not write itself: whole segments and history files
-/// of its ancestors, and the history files that fill the numbers between them.
+/// Lists the WAL files that a restore needs but that the current primary did not write itself. These are the
+/// complete segments of the ancestor timelines, the history files, and the *placeholders*: history files that
+/// only fill the unused timeline numbers in between.
 ///
-/// The segment of a fork is not among them, since the child's file begins with a copy of the parent's.
+/// The segment that contains a timeline switch (a *fork*) is not listed for the parent timeline, because the
+/// child timeline's segment begins with a copy of the parent's WAL.
 struct InheritedWAL {
     struct File: Hashable {
         enum Kind { case segment, history, placeholder }
 
         var name: String
         var kind: Kind
-        /// Without this file the archive is complete up to here at most.
+        /// The first LSN for which a restore needs this file. While the archive lacks the file, the archive
+        /// is complete up to this LSN at most.
         var begin: LSN
     }
 
@@ -19,9 +22,11 @@ struct InheritedWAL {
     let history: TimelineHistory
     let segmentBytes: UInt64
 
+    /// The LSN at which the primary's own timeline begins.
     var fork: LSN { history.start ?? .zero }
 
-    /// Oldest first.
+    /// Returns the inherited segments from the LSN `start` up to the start of the primary's timeline, oldest
+    /// first.
     func segments(from start: LSN) -> [File] {
         stride(from: start.bytes / segmentBytes, to: fork.bytes / segmentBytes, by: 1).map(segment)
     }
@@ -33,7 +38,8 @@ struct InheritedWAL {
         return File(name: name, kind: .segment, begin: begin)
     }
 
-    /// Where the segments begin that `pg_wal` has without a break up to the fork.
+    /// Returns the earliest LSN from which `pg_wal` has every segment up to the start of the primary's
+    /// timeline.
     func oldest(in wal: WALDirectory) -> LSN {
         var start = fork
         while start.bytes >= segmentBytes, case let before = segment(start.bytes / segmentBytes - 1),
@@ -44,8 +50,9 @@ struct InheritedWAL {
         return start
     }
 
-    /// Newest first, beginning with the primary's own. So a placeholder follows a real file with a higher
-    /// number, and is never what a restore takes for the latest timeline.
+    /// The history files, newest first, beginning with that of the primary's own timeline. In this order a
+    /// placeholder is archived only after a real history file with a higher number. So a restore never
+    /// mistakes a placeholder for the latest timeline.
     var histories: [File] {
         history.forks(leadingTo: timeline).reversed().flatMap { fork in
             stride(from: fork.child, to: fork.parent, by: -1).map { number in
@@ -56,6 +63,7 @@ struct InheritedWAL {
         }
     }
 
-    /// Whether a file of any kind in `pg_wal` belongs to another timeline than the primary's.
+    /// Returns whether the WAL file `name` belongs to a timeline other than the primary's. The file can be of
+    /// any kind, such as a segment, a history file or a backup label.
     func includes(_ name: String) -> Bool { Timeline(name.prefix(8), radix: 16) != timeline }
 }

@@ -1,15 +1,17 @@
 internal import Platform
 
-/// Archives what a former primary has left unarchived, while it runs as a standby again.
+/// Archives the WAL that this member left unarchived when it was the primary. The work is done after the
+/// member has restarted as a standby.
 ///
-/// This is a second chance for segments that the new primary lacks. The new primary's rounds see to all
-/// others and report gaps, so a failure here is no alarm.
+/// This is a second chance for segments that the new primary lacks. The new primary archives all other
+/// segments and reports any gap in the archive, so a failure here raises no alarm.
 struct LeftoverWAL {
     let context: OperationContext
 
     private static let fileLimit = Duration.seconds(30)
 
-    /// Notes the files before the start, because a standby may get marks that are not its own.
+    /// Records which WAL files are marked `.ready`. It is called before Postgres starts as a standby, because
+    /// a standby may later get `.ready` marks for WAL that it did not write.
     func noteLeftovers() {
         do { context.verified.note(unarchived: try ArchiveMarks(context.wal).ready()) } catch {
             Log.warning("the unarchived WAL files can't be listed", [("error", "\(error)")])
@@ -18,7 +20,8 @@ struct LeftoverWAL {
 
     func run(_ names: [String]) {
         do {
-            // In mode `always` the standby goes on by itself. A library is out of reach on a standby.
+            // With `archive_mode = always`, the standby continues to archive by itself. An `archive_library`
+            // can't be used here, because only Postgres' archiver can call it.
             guard try setting("archive_mode") == "on",
                 try !ArchiveSettings.knowsLibraries(context.instance) || setting("archive_library").isEmpty
             else { return }
@@ -27,7 +30,8 @@ struct LeftoverWAL {
             let command = ArchiveCommand(text: text, context: context, limit: Self.fileLimit)
             let marks = ArchiveMarks(context.wal)
             for name in names where marks.isReady(name) {
-                // The history file of a dead branch is not worth replacing another.
+                // A history file may be that of an abandoned timeline, and so must not overwrite an archived
+                // file of the same name.
                 switch try command.archive(name, isPlaceholder: name.hasSuffix(".history")) {
                 case .archived, .differs: try marks.markDone(name)
                 case .refused: continue
@@ -42,7 +46,8 @@ struct LeftoverWAL {
         }
     }
 
-    /// Reads a setting from the files, because a standby may refuse sessions for long.
+    /// Reads a setting from the configuration files with `postgres -C`. It does not use SQL, because a
+    /// starting standby may refuse connections for a long time.
     private func setting(_ name: String) throws -> String {
         let arguments =
             try ["-D", context.instance.dataDirectory] + context.settings.arguments + ["-C", name]

@@ -1,16 +1,20 @@
 internal import Platform
 
-/// Finds how far Postgres' archiver has got with the WAL of the primary's own timeline.
+/// Checks the progress of Postgres' archiver on the WAL that the primary wrote on its own timeline.
 struct OwnWAL {
+    /// The state of Postgres' archiver and of its queue at one moment.
     struct Survey {
-        /// The number of the first segment of this timeline that is not archived.
+        /// The number of the first unarchived segment on the primary's timeline.
         var firstUnarchived: UInt64
-        /// The files of all timelines that wait for the archiver.
+        /// The names of the WAL files that are marked `.ready`, on any timeline.
         var ready: [String]
+        /// The reason why the archiver is failing or hanging; nil if it is doing neither.
         var failure: String?
-        /// The file of another timeline that the archiver fails on. The archive may have it already.
+        /// The name of a file of another timeline on which the archiver keeps failing, possibly because the
+        /// archive already has the file. The value is nil if there is no such file.
         var blocker: String?
-        /// The own segments that wait, and for how many seconds the oldest has.
+        /// The number of segments of the primary's timeline that wait to be archived, and the number of
+        /// seconds for which the oldest of them has waited.
         var queue = (segments: 0, seconds: Int64(0))
     }
 
@@ -39,13 +43,18 @@ struct OwnWAL {
             survey.failure =
                 "WAL archiving hangs: \(head.name) has been waiting to be archived for \(timeout) or more"
         }
-        // An archiver that has given up would sleep for a minute.
+        // The queue has not moved. After repeated failures the archiver sleeps for a minute, so wake it to
+        // retry now.
         if head.name == before?.name { try primary.archiver.wake() }
         return survey
     }
 
-    /// The error of Postgres' archiver goes to the server log, which the agent can't read. The agents' own
-    /// command keeps it, and an operator's is run again while the archiver rests. A library is out of reach.
+    /// Returns the reason why the archiver fails on the file `name`; nil if the reason is unknown.
+    ///
+    /// The archiver's error goes to the server log, which the agent can't read. The agent's own
+    /// `archive_command` (`PushScript`) saves its last error in a file. An operator's command is run once
+    /// more, while the archiver is idle, to capture its error. The agent can't call an `archive_library`, so
+    /// for a library the text only says where the log is.
     private func cause(ofFailureOn name: String, _ memory: inout ArchiveMemory) throws -> String? {
         let (subject, script) = (primary.subject, context.instance.pushScript)
         guard subject.library.isEmpty else { return "see `journalctl -u matriarch-guard`" }
@@ -60,7 +69,8 @@ struct OwnWAL {
         return memory.cause?.text
     }
 
-    /// Postgres removes a segment only when it is archived, so one that is gone counts as archived.
+    /// Returns the number of the first unarchived segment on the primary's timeline. A segment that is no
+    /// longer in `pg_wal` counts as archived, because Postgres removes a segment only after archiving it.
     private func firstUnarchived(_ marks: ArchiveMarks) throws -> UInt64 {
         var first = primary.segment
         for name in try Files.list(context.wal.path) {
@@ -68,11 +78,13 @@ struct OwnWAL {
                 segment.timeline == primary.subject.timeline, segment.number < primary.segment,
                 !marks.isDone(name)
             else { continue }
-            // The archiver and a checkpoint may be at work, so the marks are read in the order of their life.
+            // The archiver and a checkpoint may be changing these files right now. To miss no state, check in
+            // the order in which a segment passes through the states: `.ready`, `.done`, removed.
             if !marks.isReady(name) {
                 if marks.isDone(name) || !Files.exists("\(context.wal.path)/\(name)") { continue }
-                // A crash came between the segment's end and its mark, or archiving was off. Postgres would
-                // make up for that only when it wants to remove the segment, which the hold prevents.
+                // The segment has no status file, because Postgres crashed just after completing it or
+                // because archiving was off. Postgres would create the `.ready` file only when it wants to
+                // remove the segment, and the slot that retains unarchived WAL prevents that.
                 try marks.markReady(name)
             }
             first = min(first, segment.number)

@@ -1,13 +1,14 @@
 internal import Platform
 internal import Supervision
 
-/// Fetches segments of former primaries that this primary lacks, because it was cloned or rewound since.
+/// Fetches WAL segments from the other members (the *siblings*) so that this primary can archive them. The
+/// primary may lack a segment of a former primary if it was cloned or rewound after the segment was written.
 struct SiblingWAL {
     let siblings: [Upstream]
     let primary: ArchivingPrimary
     let context: OperationContext
 
-    /// The siblings that follow this primary; nil before they are asked.
+    /// The siblings that are replaying this primary's timeline; nil until the siblings have been queried.
     private var followers: [Upstream]?
 
     private static let timeout = Duration.seconds(2)
@@ -16,7 +17,9 @@ struct SiblingWAL {
         (self.siblings, self.primary, self.context) = (siblings, primary, context)
     }
 
-    /// - Returns: whether the segment is in `pg_wal` now.
+    /// Copies the segment `name` from a sibling into the local `pg_wal`.
+    ///
+    /// - Returns: Whether the segment is in `pg_wal` now.
     mutating func fetch(_ name: String) throws -> Bool {
         let sources = try followers ?? siblings.compactMap(following)
         followers = sources
@@ -26,14 +29,17 @@ struct SiblingWAL {
             systemIdentifier: primary.systemIdentifier, segmentBytes: primary.inherited.segmentBytes,
             cancellation: context.cancellation)
         do { try fetcher.fetch([name]) } catch is Impossible { return false }
-        // A checkpoint would give a segment without a mark to the archiver.
+        // Mark the segment `.done`, because a checkpoint would mark a segment without a status file `.ready`,
+        // and so hand it to Postgres' archiver.
         try ArchiveMarks(context.wal).addDone(name)
         return true
     }
 
-    /// A member that is behind or on a dead branch may have only the beginning of a segment.
+    /// Checks whether a sibling is replaying this primary's timeline. Only such a sibling is a safe source: a
+    /// member that lags, or is on an abandoned timeline, may have only the first part of a segment.
     ///
-    /// - Returns: the sibling with the password that it accepts, if it replays this primary's timeline.
+    /// - Returns: The sibling's connection settings, with the password that the sibling accepts; nil if the
+    ///   sibling is not a safe source or can't be queried.
     private func following(_ sibling: Upstream) throws -> Upstream? {
         try context.cancellation.check("archiving")
         let source = SourcePassword(instance: context.instance).settled(sibling)

@@ -1,31 +1,38 @@
 internal import Platform
 
-/// The schema `matriarch` with the function `wait_for_lsn`, in the database of one session
-/// (docs/decisions/0021-functions-outside-dumps.md).
+/// Manages the schema `matriarch` and its function `wait_for_lsn` in the database to which `session` is
+/// connected (docs/decisions/0021-functions-outside-dumps.md).
 ///
-/// New databases inherit both from `template1`, so a dump that contained them could not be restored there.
-/// They are therefore *hidden*: they are members of the extension `plpgsql`, which pg_dump leaves out.
+/// A new database inherits both objects from `template1`, so restoring a dump that contains them into a new
+/// database would fail. The objects are therefore *hidden* from dumps: they are made members of the extension
+/// `plpgsql`, and pg_dump omits the members of extensions.
 struct ApplicationFunctions {
     let session: Connection
     let deadline: Deadline
 
+    /// The state of the schema `matriarch` in one database.
     enum State: String {
-        /// The database has neither the schema nor any relation, so a dump with the schema may yet arrive.
+        /// The database has neither the schema nor any user relation, so a dump that contains the schema may
+        /// still be restored into it.
         case empty
-        /// The database is in use, and lacks the schema.
+        /// The database has user relations, but lacks the schema.
         case missing
-        /// The schema holds only the agent's function, and dumps contain both.
+        /// The schema contains only the agent's function, and pg_dump includes both objects.
         case visible
+        /// The schema contains only the agent's function, and pg_dump omits both objects.
         case hidden
-        /// A user has changed the function or added an object, and dumps lack the schema for it.
+        /// The schema is hidden from dumps, but a user has changed the function or added an object to the
+        /// schema. A dump therefore lacks a schema that the user's object needs.
         case wronglyHidden
-        /// The schema belongs to the user, or the database lacks PL/pgSQL. The agent changes nothing.
+        /// The schema is managed by a user, or the database lacks PL/pgSQL. The agent changes nothing in
+        /// either case.
         case foreign
     }
 
     private static let signature = "matriarch.wait_for_lsn(pg_lsn, interval)"
 
-    /// The agent recognizes its function by this text, which is the same in all releases.
+    /// The body of `wait_for_lsn`. The agent recognizes its own function by this exact text, so the text must
+    /// be the same in all releases.
     private static let body = """
 
         begin
@@ -38,14 +45,15 @@ struct ApplicationFunctions {
 
         """
 
-    /// The function lets a client read its own writes on a standby, with the `pg_current_wal_insert_lsn()`
-    /// that the client took after its commit.
+    /// The SQL that defines `wait_for_lsn`, which lets a client read its own writes on a standby. The client
+    /// reads `pg_current_wal_insert_lsn()` on the primary after its commit, and passes that LSN to the
+    /// function.
     private static let definition = """
         create or replace function matriarch.wait_for_lsn(target pg_lsn, patience interval default '5 s')
         returns boolean language plpgsql as $$\(body)$$;
         """
 
-    /// These statements create the objects as ordinary ones, which dumps contain.
+    /// The SQL that creates the schema and the function as ordinary objects, which pg_dump includes.
     static let creation = """
         create schema if not exists matriarch;
         grant usage on schema matriarch to public;
@@ -54,7 +62,8 @@ struct ApplicationFunctions {
         'Waits until this server has replayed WAL up to the target LSN. Returns false on timeout.';
         """
 
-    /// Selects the name of the `State`. The OIDs of users' objects begin at 16384.
+    /// The query that returns the raw value of the database's `State`. It recognizes users' objects by their
+    /// OIDs, which begin at 16384.
     private static let stateQuery = """
         select case
             when not exists (select from pg_extension where extname = 'plpgsql') then 'foreign'
@@ -76,13 +85,15 @@ struct ApplicationFunctions {
             where classid = 'pg_namespace'::regclass and objid = n.oid and deptype = 'e') e
         """
 
-    /// Hides both objects or neither. If only the function were a member, `drop schema matriarch cascade`
-    /// would drop `plpgsql`, and with it every function in that language.
+    /// The SQL that hides the schema and the function from dumps, by adding both to the extension `plpgsql`.
+    /// It adds both or neither. If only the function were a member, `drop schema matriarch cascade` would
+    /// drop `plpgsql`, and with it every function in that language.
     ///
-    /// `alter extension` records the privileges as initial ones, which dumps leave out. The users' own grants
-    /// are set aside meanwhile, so that they stay in dumps. The record then names only the bootstrap
-    /// superuser, who can't be dropped. It is marked as made by initdb, because pg_upgrade would otherwise
-    /// repeat the grant in the new cluster, where the schema does not exist.
+    /// `alter extension` records an object's current privileges in `pg_init_privs`, and dumps omit those
+    /// privileges. So the users' own grants are removed during that statement and restored afterwards, which
+    /// keeps them in dumps. The `pg_init_privs` row then names no role other than the bootstrap superuser,
+    /// who can't be dropped. The row is marked as made by initdb, because pg_upgrade would otherwise repeat
+    /// the grant in the new cluster, where the schema does not exist.
     private static let hiding = """
         do $hide$
         declare
@@ -116,7 +127,8 @@ struct ApplicationFunctions {
         $hide$;
         """
 
-    /// Makes the schema and the function ordinary objects again.
+    /// The SQL that removes the schema and the function from the extension `plpgsql`, so that pg_dump
+    /// includes them again.
     private static let exposure = """
         do $$
         declare
@@ -148,7 +160,9 @@ struct ApplicationFunctions {
         return state
     }
 
-    /// Statements that are sent as one text are one transaction, so no dump sees the objects.
+    /// Creates the schema and the function, and hides them from dumps. All statements are sent in one query
+    /// and so run in one transaction. No concurrent dump can therefore see the objects before they are
+    /// hidden.
     func create() throws(PostgresError) {
         _ = try session.command(Self.creation + Self.hiding, until: deadline)
     }
@@ -160,8 +174,9 @@ struct ApplicationFunctions {
         _ = try session.command(Self.exposure, until: deadline)
     }
 
-    /// Creates the objects in `template1` and in the agent's own database, if the latter lacks them. That
-    /// happens once in a cluster's life, before the first client can create a database.
+    /// Creates the schema and the function in `template1` and in the session's database, unless the session's
+    /// database already has the function. This happens once in a cluster's life, before the first client can
+    /// create a database.
     func createIfFirst(on instance: PostgresInstance) throws(PostgresError) {
         let known = "select to_regprocedure('\(Self.signature)') is not null"
         if try session.query(known, until: deadline).value == "t" { return }
@@ -169,7 +184,8 @@ struct ApplicationFunctions {
             session: Connection.open(instance.localParameters, inOneOf: ["template1"], until: deadline),
             deadline: deadline
         ).create()
-        // This database comes last, because its function shows that the template has one too.
+        // The session's database comes last, because the check above takes its function as proof that
+        // `template1` has the function too.
         try create()
     }
 }

@@ -2,7 +2,9 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// Brings a running Postgres in line with the document. Settings come first, because clients wait for them.
+/// Applies the configuration that the cluster has agreed on to the running Postgres: settings, TLS files,
+/// access rules, roles and replication slots. The settings come first, because clients are waiting for them
+/// to take effect.
 struct Configure {
     let configuration: ManagedConfiguration
 
@@ -18,7 +20,8 @@ struct Configure {
             )
         }
         let tls = TLSInstaller(context: context)
-        // Commits may wait for the other settings, so those are applied even if this fails.
+        // Commits may be blocked until the other settings are applied. So an error in installing the TLS
+        // files is thrown only after those settings have been applied.
         let installed = Result { try tls.install(configuration, by: session) }
         let result = try reconcile(session, in: context)
         try installed.get()
@@ -40,7 +43,8 @@ struct Configure {
                     .createIfFirst(on: context.instance)
             }
             do { try ReadOnlyMode(context: context, session: session).reconcile(configuration) } catch {
-                // Reads and failovers must not wait for a lock on the operator's role.
+                // This error is only reported. Changing the operator's role can block on a lock, and reads
+                // and failovers must not wait for that lock.
                 let direction = configuration.isReadOnly ? "on" : "off"
                 let effect = configuration.isReadOnly ? "able to write" : "read-only"
                 context.note(
@@ -55,15 +59,19 @@ struct Configure {
         tryToReconcileSlots(session, configuration.slots, in: context)
         let kept = try KeptPasswords(configuration.credentials, session, until: context.deadline)
         if !context.verified.holds(kept) {
-            // The password is tried now, while no client waits. Only the primary can correct a wrong one.
+            // Test the replication password now, while no client is waiting, so that a promotion can skip the
+            // test. A wrong password is left alone, because only the primary can change it.
             let isAccepted = Roles(context: context).acceptsReplicationPassword(configuration.credentials)
             if isAccepted == true { context.verified.note(kept) }
         }
         return .done
     }
 
-    /// The previous cluster settings may refuse all logins. Then the current ones are loaded without a
-    /// session, and the next attempt gets in.
+    /// Opens the session that the operation uses.
+    ///
+    /// The cluster settings that Postgres has loaded may prevent all logins. So if the login fails, this
+    /// function writes the current settings and reloads Postgres with SIGHUP, which needs no session. It
+    /// still throws the error, but the next attempt can then log in.
     private func openFirstSession(in context: OperationContext) throws -> Connection {
         do { return try Roles(context: context).openRepairSession(configuration.credentials) } catch {
             let shared = ClusterSettingsFile(instance: context.instance)
@@ -74,7 +82,8 @@ struct Configure {
         }
     }
 
-    /// Clients do not wait for slots. Each round of `MaintainSlots` creates the missing ones.
+    /// Creates and drops the other members' physical slots. A failure is only logged, so that clients do not
+    /// wait for slots. The periodic job `MaintainSlots` creates any slot that is still missing.
     private func tryToReconcileSlots(_ session: Connection, _ wanted: [String], in context: OperationContext)
     {
         attempt(
@@ -86,7 +95,9 @@ struct Configure {
         }
     }
 
-    /// For a step that clients do not wait for. A planned stop may end its session, which needs no warning.
+    /// Runs a step whose failure must not delay clients, and logs the message `lack` if the step fails. A
+    /// lost or terminated session is logged as information instead of a warning, because a planned stop of
+    /// Postgres causes that error.
     private func attempt(orWarn lack: String, _ step: () throws -> Void) {
         do { try step() } catch {
             let isEnded = (error as? PostgresError).map { $0.kind == .lost || $0.state?.code == "57P01" }

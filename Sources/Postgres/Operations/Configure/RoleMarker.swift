@@ -1,14 +1,17 @@
 internal import Platform
 package import Supervision
 
-/// The comment on the agent's role: which password of the operator's role was set last, and whether `attach`
-/// isolates applications (docs/internals/postgres.md: Roles).
+/// Writes and parses the SQL comment (`COMMENT ON ROLE`) that the agent stores on its own role. The comment
+/// records which revision of the operator role's password was set last, and whether the `attach` command
+/// denies other roles access to an application's database (docs/internals/postgres.md: Roles).
 ///
-/// It commits together with that password, so every copy of the data has both or neither.
+/// The comment is committed in the same transaction as that password, so every copy of the data has both or
+/// neither.
 package enum RoleMarker {
     private static let head = "Kept by matriarchd; do not change."
     private static let isolation = " Applications are isolated."
-    /// What `adopt` leaves. With the second, the operator's role keeps its password until a rotation.
+    /// The comment that `matriarch adopt` puts on the agent's role. If it puts `adoptedWithPassword` there
+    /// instead, the operator's role keeps its existing password until the password is rotated.
     package static let adopted = "Made by matriarch adopt."
     package static let adoptedWithPassword = adopted + " The password of the operator role stays."
 
@@ -21,13 +24,15 @@ package enum RoleMarker {
 
     static func isMarker(_ comment: String?) -> Bool { comment?.hasPrefix(head) == true }
 
-    /// The identifier of the cluster whose primary wrote the comment.
+    /// Returns the identifier of the cluster whose primary wrote the role comment; nil if no primary wrote
+    /// it.
     static func cluster(in comment: String?) -> String? {
         guard isMarker(comment) else { return nil }
         return comment?.firstMatch(of: #/ of cluster (\S+) is set\./#).map { String($0.1) }
     }
 
-    /// For a session that has no access to the cluster's document.
+    /// Reads from the role comments whether `attach` denies other roles access to an application's database.
+    /// It serves callers that have a SQL session, but no access to the cluster's shared state.
     static func isolatesApplications(by session: Connection, until deadline: Deadline) throws(PostgresError)
         -> Bool
     {

@@ -1,20 +1,23 @@
 internal import Platform
 internal import Supervision
 
-/// Keeps the agents' two roles as they need them, and sets the password of the operator's role once for each
-/// revision (docs/internals/postgres.md: Roles).
+/// Creates and repairs the two database roles that the agents use: the agent's superuser role and the
+/// replication role. It also sets the password of the operator's role, once for each revision of that
+/// password (docs/internals/postgres.md: Roles).
 struct Roles {
     let context: OperationContext
 
     private var instance: PostgresInstance { context.instance }
 
-    /// Opens a session for maintaining roles. On a primary it is in a database that the agent may stay in,
-    /// and the agent's own role is repaired first if somebody has locked it out.
+    /// Opens a session for maintaining roles. On a primary, the agent's own role is repaired first if
+    /// somebody has locked it out. On a primary the session also moves to a database in which the agent can
+    /// stay connected without getting in the way of users.
     func openRepairSession(_ credentials: Credentials?, pausesLogging: Bool = false) throws -> Connection {
         var session = try context.openSession()
         if pausesLogging { try session.pauseLogging(until: context.deadline) }
         if Files.exists(instance.standbySignal) { return session }
-        // The first primary of a standby cluster makes its role before pg_hba names it.
+        // The data of a newly promoted standby cluster lacks the agent's role, so the agent has logged in as
+        // another superuser. It creates its own role now, before pg_hba refers to that role.
         if let credentials, session.user != credentials.adminRole,
             session.user == instance.localParameters["user"]
         {
@@ -54,7 +57,12 @@ struct Roles {
         try setOperatorPassword(session, configuration, known)
     }
 
-    /// The former source may come back with diverged WAL. A role that replicates can read all files anyway.
+    /// Grants the privileges for pg_rewind to `role`, the role with which this cluster replicated from its
+    /// source when it was a standby cluster. The former source may come back with diverged WAL, and then
+    /// needs a rewind.
+    ///
+    /// The privileges are granted only to a role with the REPLICATION attribute, which can read all data
+    /// files anyway.
     private func letRewind(_ role: String, _ session: Connection) {
         do {
             let question = "select rolreplication from pg_roles where rolname = $1"
@@ -68,12 +76,17 @@ struct Roles {
         }
     }
 
-    /// Repairs the agents' roles between two configurations.
+    /// Repairs the agent's role and the replication role. The periodic maintenance calls this function, so
+    /// that a repair need not wait for the next configuration change.
     func reconcileOwnRoles(_ session: Connection, _ credentials: Credentials) throws {
         try reconcileOwnRoles(session, credentials, try attributes(of: credentials, session))
     }
 
-    /// - Parameter wereOthers: another site has written the data, and has set its own passwords.
+    /// Repairs the attributes of the agent's role and of the replication role, and the replication role's
+    /// privileges and password.
+    ///
+    /// - Parameter wereOthers: Whether the data was last written by another cluster, which has set its own
+    ///   passwords. A wrong password is then expected, and is not reported as a manual change.
     private func reconcileOwnRoles(
         _ session: Connection, _ credentials: Credentials, _ known: [String: Role], wereOthers: Bool = false
     ) throws {
@@ -84,8 +97,8 @@ struct Roles {
             try grantRewind(session, credentials.replicationRole)
             try shield(credentials.replicationRole, session)
         } catch {
-            // Standbys stream without these rights, so clients do not wait. Each round of `MaintainSlots`
-            // tries again.
+            // Standbys can stream without these privileges, so this failure must not keep clients waiting.
+            // The periodic job `MaintainSlots` retries.
             failure =
                 "the agent could not set the privileges or settings of \(credentials.replicationRole), "
                 + "and will try again. Until then, clones and rewinds may fail. Error: \(error)"
@@ -94,8 +107,9 @@ struct Roles {
         try reconcileReplicationPassword(session, credentials, wasOthers: wereOthers)
     }
 
+    /// The attributes and the SQL comment of an existing role.
     private struct Role {
-        /// Whether it is a superuser, may replicate, and may log in.
+        /// Three flags, in this order: whether the role is a superuser, may replicate, and may log in.
         let rights: [Bool]
         let comment: String?
     }
@@ -113,7 +127,9 @@ struct Roles {
         return Dictionary(roles) { $1 }
     }
 
-    /// Whatever else the operator has done to that role stands.
+    /// Sets the password of the operator's role, unless the comment on the agent's role (`RoleMarker`) shows
+    /// that this revision of the password has been set already. Other changes that the operator has made to
+    /// the role are kept.
     private func setOperatorPassword(
         _ session: Connection, _ configuration: ManagedConfiguration, _ known: [String: Role]
     ) throws {
@@ -127,16 +143,19 @@ struct Roles {
             return try alter(session, "comment on role %I is %L", [credentials.adminRole, marker])
         }
         let verifier = try session.verifier(of: credentials.operatorPassword, for: role)
-        // In adopted data a role of that name may be anything.
+        // In data that Matriarch has adopted, an existing role of this name may have any attributes. So the
+        // first time, the role is also made a superuser that can log in.
         let isNew = known[role] == nil || !RoleMarker.isMarker(before)
         let first = isNew ? Self.repair(known[role], superuser: true).map { $0 + "; " } : nil
-        // Statements that are sent as one text are one transaction.
+        // The statements are sent in one query, so the password and the comment commit in one transaction.
         try alter(
             session, (first ?? "") + "alter role %1$I password %2$L; comment on role %3$I is %4$L",
             [role, verifier, credentials.adminRole, marker])
     }
 
-    /// Sets the replication role's options for this database, where they override all other stored settings.
+    /// Stores the session settings that the replication role needs, with `ALTER ROLE … IN DATABASE … SET` for
+    /// the current database. Settings of that form override those that users have set for the role, the
+    /// database or the server.
     private func shield(_ role: String, _ session: Connection) throws {
         let present = try session.query(
             """
@@ -158,7 +177,8 @@ struct Roles {
         let found = try KeptPasswords(credentials, session, until: context.deadline)
         if context.verified.holds(found) { return }
         let role = credentials.replicationRole
-        // A login that is bound to fail would only put an error into the server log.
+        // A role without a password is not tested. The login would certainly fail, and would only put an
+        // error into the server log.
         let worked = found.verifier == nil ? false : acceptsReplicationPassword(credentials)
         if worked == true { return context.verified.note(found) }
         if worked == false {
@@ -169,19 +189,23 @@ struct Roles {
                     "the password of \(role) was changed by hand: the cluster's password was restored")
             }
         }
-        // The verifier is read before the password is tried, so that a later change is seen the next time.
+        // Read the stored password hash before testing the login. If somebody changes the password in
+        // between, the hash then differs at the next check, and the test is repeated.
         let kept = try KeptPasswords(credentials, session, until: context.deadline)
         let isAccepted = acceptsReplicationPassword(credentials)
         if isAccepted == true { context.verified.note(kept) }
         guard isAccepted == false else { return }
-        // Clients with other roles need not wait until somebody has repaired this.
+        // The failure is reported but not thrown, because clients with other roles need not wait until
+        // somebody has fixed it.
         let failure =
             "the password of \(credentials.replicationRole) was set, but Postgres rejected a test login "
             + "with that password"
         context.note(failure, ifNewAbout: "passwords")
     }
 
-    /// - Returns: whether anything had to be changed.
+    /// Creates the role if it is missing, or restores its attributes if they are wrong.
+    ///
+    /// - Returns: Whether anything had to be changed.
     @discardableResult
     private func reconcile(
         _ role: String, _ known: [String: Role], superuser: Bool, _ session: Connection
@@ -191,7 +215,8 @@ struct Roles {
         return true
     }
 
-    /// The format of the statement that gives a role its rights; nil when it has them.
+    /// Returns the SQL that creates a missing role or restores the role's required attributes, as a template
+    /// for Postgres' `format()`. It returns nil if the role already has those attributes.
     private static func repair(_ role: Role?, superuser: Bool) -> String? {
         let rights = "\(superuser ? "" : "no")superuser replication login"
         guard let role else { return "create role %1$I \(rights)" }
@@ -199,7 +224,8 @@ struct Roles {
         return "alter role %1$I \(rights) valid until 'infinity' connection limit -1"
     }
 
-    /// Grants the functions with which pg_rewind reads from its source.
+    /// Grants `role` the right to execute the functions with which pg_rewind reads files from its source
+    /// server.
     private func grantRewind(_ session: Connection, _ role: String) throws {
         let functions = [
             "pg_catalog.pg_ls_dir(text, boolean, boolean)", "pg_catalog.pg_stat_file(text, boolean)",
@@ -209,7 +235,7 @@ struct Roles {
         let missing = try session.query(
             "select f from unnest($2::text[]) f where not has_function_privilege($1, f, 'execute')",
             [role, "{\"\(functions.joined(separator: "\",\""))\"}"], until: context.deadline)
-        // The role must be able to connect even if the database was closed to everybody.
+        // The role must be able to connect even if CONNECT on the database was revoked from PUBLIC.
         let mayConnect = "select has_database_privilege($1, current_database(), 'connect')"
         if try session.query(mayConnect, [role], until: context.deadline).value != "t" {
             try alter(session, "grant connect on database %I to %I", [session.database, role])
@@ -219,7 +245,8 @@ struct Roles {
         }
     }
 
-    /// Runs a statement that takes no parameters, with names and literals quoted by the server.
+    /// Runs a utility statement, which can't take bind parameters. The server first builds the statement with
+    /// `format()`, so that the identifiers and literals in `values` are quoted safely.
     private func alter(_ session: Connection, _ format: String, _ values: [String]) throws {
         let placeholders = (0..<values.count).map { "$\($0 + 2)::text" }.joined(separator: ", ")
         let statement = try session.query(
@@ -227,13 +254,15 @@ struct Roles {
         )
         .value
         try session.resumeLogging(until: context.deadline)
-        // Our own sessions wait for no standby.
+        // The agent's sessions use `synchronous_commit = local`, so this commit does not wait for a standby.
         _ = try session.command(statement ?? "", until: context.deadline)
     }
 
-    /// Tries the replication role's password, because nothing else proves it.
+    /// Tests the replication role's password by logging in with it, which is the only proof that the password
+    /// works.
     ///
-    /// - Returns: nil when the login failed for another reason, such as a full server.
+    /// - Returns: Whether the login succeeded. The result is nil if the server refused the login for a reason
+    ///   other than authentication, such as too many connections.
     func acceptsReplicationPassword(_ credentials: Credentials) -> Bool? {
         var parameters = instance.localParameters
         parameters["options"] = SessionOptions.unprivileged(on: instance.version)
@@ -248,7 +277,9 @@ struct Roles {
     }
 }
 
-/// The replication role's password with the server's verifier, which changes whenever a password is set anew.
+/// The replication role's expected password, together with the password hash (the *verifier*) that Postgres
+/// stores for the role. The hash changes whenever the password is set, so a pair that has passed a test login
+/// needs no further test.
 struct KeptPasswords: Hashable, Sendable {
     let password: String
     let verifier: String?

@@ -1,14 +1,18 @@
 internal import Platform
 internal import Supervision
 
-/// Removes ALTER SYSTEM overrides of managed settings, and checks that a reload has taken effect.
+/// Removes values that ALTER SYSTEM has set for the settings that the agent manages, and checks that a
+/// configuration reload has taken effect.
 struct SettingsReload {
     let context: OperationContext
 
-    /// How soon a reload must show in a new session.
+    /// The time within which a new session must show the reloaded settings.
     private static let reloadTimeout = Duration.seconds(3)
 
-    /// Resets managed keys that ALTER SYSTEM has set, because it overrides every file.
+    /// Resets every agent-managed setting that was set with ALTER SYSTEM, because `postgresql.auto.conf`
+    /// overrides all other configuration files.
+    ///
+    /// - Returns: Whether any setting was reset.
     func resetAutomaticSettings(_ session: Connection, _ configuration: ManagedConfiguration) throws -> Bool {
         let rows = try session.query(
             """
@@ -23,22 +27,27 @@ struct SettingsReload {
         return true
     }
 
-    /// - Parameter keys: known setting names, which need no quotes.
+    /// Removes the given settings from `postgresql.auto.conf`.
+    ///
+    /// - Parameter keys: The names of the settings. They are put into SQL without quoting, so they must be
+    ///   known setting names.
     func resetAutomatic(_ keys: [String], _ session: Connection) throws {
         let question = "select current_setting('allow_alter_system', true)"
         if try session.query(question, until: context.deadline).value == "off" {
-            // Postgres then refuses to write the file, so the agent edits it.
+            // With `allow_alter_system = off`, Postgres refuses ALTER SYSTEM, so the agent edits
+            // `postgresql.auto.conf` directly.
             _ = try context.settings.cleanAutomaticFile(of: keys.contains)
             return
         }
         for key in keys { _ = try session.query("alter system reset \(key)", until: context.deadline) }
     }
 
-    /// Waits until a new session shows this `synchronous_standby_names`. An older session would prove
-    /// nothing.
+    /// Waits until a new session shows the value `expected` for `synchronous_standby_names`. An existing
+    /// session would not prove that the reload has reached the other processes.
     ///
-    /// - Returns: a session that began after that one. The first may have seen the reload while the
-    ///   postmaster was still signalling the others; this one could only begin when all had been signalled.
+    /// - Returns: A second new session. The first session may have seen the value while the postmaster was
+    ///   still signalling the other processes. The second could only start after the postmaster had signalled
+    ///   all of them.
     func awaitSyncStandbys(_ expected: String) throws -> Connection {
         try awaitSyncStandbys(expected) { try context.openSession() }
         let session = try context.openSession()
@@ -46,7 +55,8 @@ struct SettingsReload {
         return session
     }
 
-    /// Waits until the session that `witness` returns shows this `synchronous_standby_names`.
+    /// Polls until the session that the closure `witness` returns shows the value `expected` for
+    /// `synchronous_standby_names`. It throws if that does not happen within `reloadTimeout`.
     func awaitSyncStandbys(_ expected: String, by witness: () throws -> Connection) throws {
         var syncStandbys = ""
         try Deadline.poll(for: Self.reloadTimeout, every: .milliseconds(5)) {
@@ -61,8 +71,11 @@ struct SettingsReload {
         }
     }
 
-    /// Errors in pg_hba leave the old rules in force. A line with a type was loaded, like `hostssl` while
-    /// `ssl` is off, which has an error too.
+    /// Throws if the pg_hba file has an invalid line, because Postgres then silently keeps the old rules
+    /// after a reload.
+    ///
+    /// A line is invalid if its `type` is null in `pg_hba_file_rules`. The `error` column is not a reliable
+    /// sign: a `hostssl` line has an error while `ssl` is off, but is loaded nevertheless.
     func checkFiles(_ session: Connection) throws {
         let wrong = try session.query(
             "select line_number, error from pg_hba_file_rules where type is null limit 1",
@@ -81,11 +94,14 @@ struct SettingsReload {
     }
 }
 
-/// The `synchronous_standby_names` that a session shows, and which load of the settings it comes from.
+/// The value of `synchronous_standby_names` that a session shows, together with the postmaster's start time
+/// and the time of the last configuration load. Two equal values of this type mean that Postgres has neither
+/// restarted nor reloaded in between.
 struct SyncStandbysInForce: Hashable, Sendable {
     let syncStandbys: String
     private let postmaster: String
-    /// Any later reload may have brought another value and then the old one again.
+    /// The result of `pg_conf_load_time()`. It is part of the comparison because reloads could have changed
+    /// `synchronous_standby_names` to another value and back again.
     private let loaded: String
 
     init(_ session: Connection, until deadline: Deadline) throws(PostgresError) {

@@ -2,42 +2,54 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// Brings a primary's `synchronous_standby_names` into force, and proves that no process uses an older value
-/// (docs/internals/durability.md: Synchronous commits).
+/// Applies `synchronous_standby_names` and `synchronous_commit` on a primary, and verifies that no Postgres
+/// process still uses an older value (docs/internals/durability.md: Synchronous commits).
 ///
-/// A new session that shows the value proves nothing about two other users of it. Whether a commit waits at
-/// all is a flag in shared memory, which the checkpointer sets when it handles the reload: seconds later when
-/// it is busy. And each walsender releases waiting commits by the value that it read last.
+/// It is not enough that a new session shows the new `synchronous_standby_names`, because two kinds of
+/// process may be slower. The checkpointer sets the flag in shared memory that decides whether commits wait
+/// at all, and a busy checkpointer handles a reload seconds later. Each walsender releases waiting commits
+/// according to the value that it read last.
+///
+/// The *placeholder* is a value of `synchronous_standby_names` that matches no standby, so that every
+/// synchronous commit blocks.
 struct SyncCommit {
     let context: OperationContext
 
     private var instance: PostgresInstance { context.instance }
 
     private static let doing = "applying synchronous_standby_names"
-    /// A checkpointer that writes at full speed reads no settings until it is done.
+    /// The longest wait for the checkpointer to set the flag that makes commits wait. It is long because a
+    /// checkpointer that is writing at full speed does not reload its settings until the checkpoint ends.
     private static let flagTimeout = Duration.seconds(60)
-    /// A commit that has not returned after this time may be waiting for standbys, so Postgres is asked.
+    /// The time after which a test commit that has not returned may be waiting for standbys. The agent then
+    /// checks the commit's wait event in `pg_stat_activity`.
     private static let commitTimeout = Duration.milliseconds(5)
     private static let senderTimeout = Duration.seconds(1)
-    /// How long an open primary waits for standbys that are behind and still flush, as over a slow link.
+    /// The longest time for which a primary that already accepts writes waits for standbys that lag but are
+    /// still flushing WAL, for example over a slow link. After that, their walsenders are terminated.
     private static let backlogTimeout = Duration.seconds(10)
     private static let pollInterval = Duration.milliseconds(2)
-    /// The timeout for statements that began with an unsafe `synchronous_commit`.
+    /// The longest wait for statements that began while `synchronous_commit` was weaker than `on`. After
+    /// that, their sessions are terminated. The same timeout applies to waiting for a reload.
     private static let statementTimeout = Duration.seconds(10)
     private static let statementPollInterval = Duration.milliseconds(50)
     private static let probeName = PostgresInstance.applicationName + " probe"
-    /// This record is transactional, so that its commit waits like any other.
+    /// The SQL that writes an empty WAL record. The record is transactional, so its commit waits for
+    /// synchronous standbys like any other commit.
     static let emptyRecord = "select pg_logical_emit_message(true, 'matriarch', '')"
 
-    /// Applies the settings of a primary, and returns when every process uses the synchronous standbys.
+    /// Applies the settings of a primary, and returns only when every Postgres process uses the new
+    /// `synchronous_standby_names`.
     ///
-    /// - Returns: an LSN that is past everything acknowledged under an older `synchronous_standby_names`.
+    /// - Returns: An LSN beyond every commit that was acknowledged under an older
+    ///   `synchronous_standby_names`.
     func reconcilePrimary(_ configuration: ManagedConfiguration, _ session: Connection) throws -> LSN {
         let syncStandbys = ManagedSettings.syncStandbys(configuration.synchronousStandbys)
         let placeholder = ManagedSettings.placeholderSyncStandbys
         let before = try SyncStandbysInForce(session, until: context.deadline)
         let isProven = context.verified.holds(before)
-        // The cluster's settings are written first, because they may set `synchronous_commit`.
+        // The cluster-wide settings are written first, because they may contain a `synchronous_commit` that
+        // `commitLevel` must take into account.
         let isShared = try ClusterSettingsFile(instance: instance).write(configuration.settings)
         let wanted =
             syncStandbys.isEmpty && !configuration.isQuorum
@@ -75,8 +87,9 @@ struct SyncCommit {
         _ = try session.query("select pg_reload_conf()", until: context.deadline)
     }
 
-    /// Reloads for a stricter `synchronous_commit`. The proof for the synchronous standbys stays valid,
-    /// unless somebody else loaded another value meanwhile.
+    /// Reloads the configuration again, to apply a stricter `synchronous_commit`. The verification of
+    /// `synchronous_standby_names` (`proven`) is carried over to the new load, unless somebody else has
+    /// reloaded the configuration or changed that setting in the meantime.
     private func reloadOnceMore(_ session: Connection, keeping proven: SyncStandbysInForce) throws {
         let isProven = try SyncStandbysInForce(session, until: context.deadline) == proven
         try reload(session)
@@ -97,16 +110,17 @@ struct SyncCommit {
 
     // MARK: whether commits wait
 
-    /// Under a standby name that no member has, no commit can return. So a commit that is seen waiting proves
-    /// the flag.
+    /// Verifies that the checkpointer has set the shared-memory flag that makes commits wait for standbys.
+    /// This function sets `synchronous_standby_names` to a name that no standby has, and then makes test
+    /// commits until it sees one of them waiting.
     ///
-    /// Forced checkpoints would prove it too, but they are costly under heavy writes, and a checkpointer that
-    /// is asked to hurry reads no settings until it is done.
+    /// Forced checkpoints would verify the flag too. However, they are expensive under a heavy write load,
+    /// and a checkpointer that runs an immediate checkpoint does not reload its settings until it is done.
     private func proveThatCommitsWait(
         _ configuration: ManagedConfiguration, _ level: CommitLevel, _ session: Connection, _ mustReload: Bool
     ) throws {
-        // The probe connects before commits are blocked: they keep their sessions, and a full server refuses
-        // logins.
+        // Open the session for the test commits before commits are blocked. Blocked clients keep their
+        // connections, so the server could soon reach `max_connections` and refuse the login.
         var probe = try openProbe()
         var strict = configuration
         strict.synchronousStandbys = .placeholder
@@ -126,10 +140,13 @@ struct SyncCommit {
         }
     }
 
-    /// At the wraparound limit nothing commits, and the repair needs an open primary.
+    /// Makes sure that the checkpointer has loaded the settings, by forcing two checkpoints. This is the
+    /// fallback for a server at the transaction ID wraparound limit. No test commit is possible there, but
+    /// the primary must still admit the operator who repairs it.
     ///
-    /// A new session shows that the postmaster has signalled the checkpointer. That may have passed its
-    /// look at signals before the first checkpoint, but not before the second.
+    /// A new session shows that the postmaster has signalled the checkpointer. The checkpointer may start the
+    /// first checkpoint without having handled that signal, but it always handles the signal before the
+    /// second.
     private func proveByCheckpoints() throws {
         let fresh = try SettingsReload(context: context).awaitSyncStandbys(
             ManagedSettings.placeholderSyncStandbys)
@@ -140,7 +157,8 @@ struct SyncCommit {
         try session.checkpoint(isWanted: { (try? context.cancellation.check(Self.doing)) != nil })
     }
 
-    /// Writes a record to the WAL and flushes it. That of a checkpoint needs no transaction ID.
+    /// Writes a record to the WAL and flushes it. At the transaction ID wraparound limit it runs a checkpoint
+    /// instead, because a checkpoint record needs no transaction ID.
     private func flushRecord(_ session: Connection) throws {
         do throws(PostgresError) { _ = try session.query(Self.emptyRecord, until: context.deadline) } catch {
             guard error.state == .limitExceeded else { throw error }
@@ -148,13 +166,15 @@ struct SyncCommit {
         }
     }
 
-    /// Puts the requested synchronous standbys in force without proof, because the next attempt may not be
-    /// able to log in and end the wait.
+    /// Replaces the blocking placeholder in `synchronous_standby_names` with the requested standbys, after
+    /// the verification has failed. This can't be left to the next attempt, which may be unable to log in, so
+    /// that commits would stay blocked.
     ///
-    /// That loses nothing: until the operation succeeds, the previous set binds as well (protocol:
-    /// Durability).
+    /// No acknowledged write is put at risk. Until the operation succeeds, a failover takes the previous set
+    /// of synchronous standbys into account as well (protocol: Durability).
     private func liftPlaceholder(_ configuration: ManagedConfiguration, _ level: CommitLevel) throws {
-        // A standby keeps the placeholder, and a Postgres that is started anew gets settings of its own.
+        // Do nothing unless Postgres is running as a primary. A standby keeps the placeholder, and the
+        // settings of a stopped Postgres are written at its next start.
         guard let postmaster = Postmaster.find(instance), !Files.exists(instance.standbySignal) else {
             return
         }
@@ -162,14 +182,17 @@ struct SyncCommit {
         try postmaster.signal(SIGHUP)
     }
 
-    /// On return, `probe` is the session whose commit waits.
+    /// Makes test commits until `pg_stat_activity` shows one of them waiting for synchronous standbys. On
+    /// return, `probe` is the session whose commit is waiting.
     private func commitUntilOneWaits(on probe: inout Connection, seenBy watcher: Connection) throws {
         let limit = Deadline.after(Self.flagTimeout)
         while true {
             if try !comesBack(probe) {
                 if try isSeenWaiting(probe, watcher, until: limit) { return }
                 probe = try openProbe()
-                // A refusal may come too late for `comesBack` each time.
+                // At the transaction ID wraparound limit, the error of each test commit may arrive only after
+                // `comesBack` has timed out. This query also needs a transaction ID, and so throws that
+                // error.
                 _ = try watcher.query("select pg_current_xact_id()", until: context.deadline)
             }
             try context.cancellation.check(Self.doing)
@@ -183,7 +206,8 @@ struct SyncCommit {
         }
     }
 
-    /// Commits on `probe`. The session is of no more use if the commit does not return in time.
+    /// Makes a test commit on `probe`, and returns whether the commit finished within `commitTimeout`. If it
+    /// did not, the session can't be used again.
     private func comesBack(_ probe: Connection) throws -> Bool {
         do throws(PostgresError) {
             _ = try probe.query(Self.emptyRecord, until: .after(Self.commitTimeout))
@@ -194,7 +218,9 @@ struct SyncCommit {
         }
     }
 
-    /// Whether the commit under way on `probe` waits for standbys; false when it came to its end instead.
+    /// Returns whether the commit that is running on `probe` is waiting for synchronous standbys, as seen
+    /// from the session `watcher`. It returns false if the commit finishes instead, or if `limit` passes
+    /// first.
     private func isSeenWaiting(_ probe: Connection, _ watcher: Connection, until limit: Deadline) throws
         -> Bool
     {
@@ -215,7 +241,8 @@ struct SyncCommit {
         return try instance.openSession(with: parameters, until: context.deadline)
     }
 
-    /// Ends the probes that still wait, since nobody reads their answer.
+    /// Terminates the sessions whose test commits are still waiting for standbys, because nobody will read
+    /// their results.
     private func dropProbes(_ session: Connection) throws {
         _ = try session.query(
             """
@@ -226,12 +253,15 @@ struct SyncCommit {
 
     // MARK: the walsenders
 
-    /// Waits until every walsender from before the reload has the new settings or is gone.
+    /// Waits until every walsender that was running before the reload has loaded the new settings, and
+    /// terminates those that take too long.
     ///
-    /// A walsender reads settings at the top of its loop, before it reads replies. One that has read the
-    /// reply to a record written after the reload therefore has the new value.
+    /// A walsender reloads its settings at the top of its loop, before it reads the standby's replies. So
+    /// this function writes a WAL record after the reload. A walsender that has received the confirmation of
+    /// that record must have the new settings.
     ///
-    /// - Parameter waitsForBacklog: false for a primary's first proof, which clients wait for.
+    /// - Parameter waitsForBacklog: Whether to wait longer for standbys that lag but make progress. It is
+    ///   false for a primary's first verification, because clients are waiting for that one.
     private func awaitSenders(
         _ session: Connection, _ standbys: ManagedConfiguration.SynchronousStandbys, waitsForBacklog: Bool
     ) throws {
@@ -244,7 +274,8 @@ struct SyncCommit {
         let limit = Deadline.after(Self.backlogTimeout)
         var earlier = try sendersBehind(session, values, after: .zero)
         var late = try sendersBehind(session, values)
-        // A row differs from its earlier one by the position that the standby has flushed.
+        // Each row contains the standby's flush LSN, so a row that has changed shows that the standby is
+        // making progress.
         while waitsForBacklog, !late.allSatisfy(earlier.contains), !limit.isPast {
             try context.cancellation.check(Self.doing)
             (earlier, late) = (late, try sendersBehind(session, values))
@@ -265,7 +296,8 @@ struct SyncCommit {
         }
     }
 
-    /// Returns the walsenders that are still behind when the timeout expires.
+    /// Waits up to `timeout` for all walsenders to confirm the new settings, and returns those that have not.
+    /// Each row holds the PID, the application name and the standby's flush LSN.
     private func sendersBehind(
         _ session: Connection, _ values: [String], after timeout: Duration = senderTimeout
     ) throws -> [[String?]] {
@@ -283,16 +315,18 @@ struct SyncCommit {
 
     // MARK: the level of commits
 
-    /// Chooses `synchronous_commit` from the user's files: `remote_apply` is respected, and anything below
-    /// `on` is overruled.
+    /// Chooses the value of `synchronous_commit` that the agent sets. If the user's configuration files say
+    /// `remote_apply`, that value is kept. Otherwise the result is `on`, because with a weaker value a
+    /// failover could lose acknowledged commits.
     private func commitLevel(
         _ configuration: ManagedConfiguration, _ session: Connection
     ) throws -> CommitLevel {
         let rows = try session.query(SynchronousSettings.commitLevels, until: context.deadline).cells
         func describe(_ row: [String?]) -> String { "synchronous_commit = \(row[0] ?? "") (\(row[1] ?? ""))" }
         if let automatic = rows.first(where: { $0[3] == "t" }), automatic[2] == "t" {
-            // This is written first. Once the ALTER SYSTEM value is removed, only this shows that statements
-            // may still use it.
+            // Write the level `.rising` before removing the weak ALTER SYSTEM value. If the agent restarts in
+            // between, only that level in the settings file shows that running statements may still use the
+            // weak value.
             _ = try context.settings.write(configuration, .rising)
             try SettingsReload(context: context).resetAutomatic(["synchronous_commit"], session)
             context.note(
@@ -315,19 +349,22 @@ struct SyncCommit {
         return !isUnsafe && own?[0]?.lowercased() == "remote_apply" ? .remoteApply : .on
     }
 
-    /// Whether running statements may commit with an unsafe `synchronous_commit`.
+    /// Returns whether `synchronous_commit` is being raised from a value weaker than `on`, so that statements
+    /// that are already running may still commit without waiting for standbys.
     private func isRising(to level: CommitLevel) throws -> Bool {
         if level == .asFilesSay { return false }
         if let own = try context.settings.commitLevel { return own == CommitLevel.rising.rawValue }
         var parameters = instance.localParameters
-        // This session must not have the `synchronous_commit` of the agent's own sessions.
+        // The agent's sessions normally set `synchronous_commit = local`. This session must not, because it
+        // has to show the server's value.
         parameters["options"]?.replace(SessionOptions.text(["synchronous_commit=local"]), with: "")
         let session = try instance.openSession(with: parameters, until: context.deadline)
         return try session.query(SynchronousSettings.isLevelUnsafe, until: context.deadline).value == "t"
     }
 
-    /// A session reads settings only between statements, so a statement from before the reload commits with
-    /// the old level, however late. Statements that take too long are ended.
+    /// Waits for the statements that were already running when `synchronous_commit` was raised, and
+    /// terminates those that exceed `statementTimeout`. A session reloads its settings only between
+    /// statements, so such a statement commits with the old, weaker value, however late it ends.
     private func awaitOldStatements(since before: SyncStandbysInForce) throws {
         let session = try awaitReload(since: before)
         func statements() throws -> [[String?]] {
@@ -354,13 +391,15 @@ struct SyncCommit {
         if let left = old.first {
             throw PostgresError.refused(Self.doing, "process \(left[0] ?? "?") can't be terminated")
         }
-        // Their commits may not be flushed yet. This record follows them and waits for the flush.
+        // The commits of the old statements may not be flushed yet. Flushing a later WAL record flushes them
+        // too.
         try flushRecord(session)
     }
 
-    /// Waits until a new session shows that the settings were loaded anew.
+    /// Waits until a new session shows that the configuration has been reloaded since `before` was read.
     ///
-    /// - Returns: a session that began when all others had been told.
+    /// - Returns: A session that started after the postmaster had signalled the reload to all other
+    ///   processes.
     private func awaitReload(since before: SyncStandbysInForce) throws -> Connection {
         let isReloaded = try Deadline.poll(for: Self.statementTimeout, every: Self.pollInterval) {
             try SyncStandbysInForce(try context.openSession(), until: context.deadline) != before

@@ -4,14 +4,15 @@ internal import Issuing
 internal import Platform
 internal import Supervision
 
-/// Writes the files of the setting `tls`, and has a running Postgres load them (docs/internals/security.md).
+/// Writes the certificates and the Postgres settings that the cluster setting `tls` requires, and makes a
+/// running Postgres load them (docs/internals/security.md).
 struct TLSInstaller {
     let context: OperationContext
 
     private var instance: PostgresInstance { context.instance }
     private var files: TLSFiles { TLSFiles(instance) }
 
-    /// How soon a reload must show in a handshake.
+    /// The time after a reload within which a TLS handshake must show the new certificate.
     private static let reloadTimeout = Duration.seconds(3)
 
     func prepareStart(_ configuration: ManagedConfiguration) throws {
@@ -19,15 +20,17 @@ struct TLSInstaller {
         try remove([files.awaited, files.unloaded])
     }
 
-    /// Writes the files for a running Postgres, and asks it to load them if they are new.
+    /// Writes the TLS files for a running Postgres, and signals Postgres to reload if it has not loaded the
+    /// current files yet.
     func install(_ configuration: ManagedConfiguration, by session: Connection) throws {
         try write(configuration, by: session)
         if Files.exists(files.unloaded) { try Postmaster.find(instance)?.signal(SIGHUP) }
     }
 
-    /// Issues and writes nothing when the files are right.
+    /// Brings the TLS files up to date. If they are up to date already, no certificate is issued and the
+    /// server's files are not rewritten.
     ///
-    /// - Parameter session: nil when Postgres is stopped.
+    /// - Parameter session: A session on the local Postgres; nil if Postgres is stopped.
     private func write(_ configuration: ManagedConfiguration, by session: Connection?) throws {
         guard let security = configuration.security else { return }
         let shared = Dictionary(configuration.settings.map { ($0.name, $0.value) }) { $1 }
@@ -66,10 +69,11 @@ struct TLSInstaller {
         try alter(plan.alterations, by: session)
     }
 
-    /// Waits until a handshake shows the new files: Postgres keeps the old ones when any TLS setting is
-    /// wrong.
+    /// Waits until a TLS handshake shows that Postgres has loaded the new files. The check is needed because
+    /// Postgres keeps using the old files if any TLS setting is wrong.
     ///
-    /// - Throws: only if other members depend on the load. A primary must open even if it can't renew.
+    /// - Throws: A timeout is thrown only if other members depend on the new files, and is otherwise just
+    ///   reported. A primary must accept writes even if it can't renew its certificate.
     func awaitLoad() throws {
         guard Files.exists(files.unloaded) else { return }
         let isLoaded = try Deadline.poll(for: Self.reloadTimeout, every: .milliseconds(20)) {

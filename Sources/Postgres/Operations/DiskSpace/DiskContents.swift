@@ -1,7 +1,7 @@
 internal import Glibc
 internal import Platform
 
-/// What takes the space of one file system, at one moment.
+/// A snapshot of how much space tables, WAL, temporary files and other files use on one file system.
 struct DiskContents {
     enum Kind: String, CaseIterable {
         case tables = "tables and indexes"
@@ -11,7 +11,8 @@ struct DiskContents {
         case other = "other files"
     }
 
-    /// The files of a table or an index, by their numbers. The default tablespace is 0.
+    /// Identifies the files of one table or index by the OID of its tablespace, the OID of its database, and
+    /// its filenode number. The default tablespace is given as "0".
     struct Relation: Hashable {
         let tablespace: String
         let database: String
@@ -21,14 +22,16 @@ struct DiskContents {
     let takenAt = BootClock.now()
     private(set) var bytes: [Kind: Int64] = [:]
     private(set) var relations: [Relation: Int64] = [:]
-    /// The kept old directories that are on this file system.
+    /// The paths of the old data directories on this file system that the agent has kept, such as the data
+    /// from before a clone.
     private(set) var kept: [String] = []
     private var device: dev_t?
 
-    /// What the removal of the data would free.
+    /// The number of bytes that removing the member's current data would free on this file system.
     var dataBytes: UInt64 { UInt64([.tables, .wal, .temporary].reduce(0) { $0 + (bytes[$1] ?? 0) }) }
 
-    /// Files come and go meanwhile, so one that can't be looked at counts among the other files.
+    /// Measures the file system that contains `path`. Postgres creates and removes files during the scan, so
+    /// an unreadable file is not an error. Its space is counted as `Kind.other`.
     init(of instance: PostgresInstance, onDiskOf path: String) {
         device = Self.status(of: path + "/.")?.st_dev
         addDatabases(in: instance.data("base"), tablespace: "0")
@@ -65,7 +68,8 @@ struct DiskContents {
         }
     }
 
-    /// With all that is below it. No link is followed.
+    /// Returns the disk space, in bytes, of the file or the directory tree at `path`. Symbolic links are not
+    /// followed, and files on other file systems are not counted.
     private func size(of path: String) -> Int64 {
         guard let status = Self.status(of: path), status.st_dev == device else { return 0 }
         let names = status.st_mode & S_IFMT == S_IFDIR ? (try? Files.list(path)) ?? [] : []

@@ -1,17 +1,23 @@
 internal import Glibc
 internal import Platform
 
-/// What a copy may take of a disk without making the cluster read-only (docs/operate/storage.md).
+/// Calculates how much disk space a copy of the data, such as a restore, may use. If the copy shares a disk
+/// with the member's Postgres, it must not fill that disk so far that the cluster becomes read-only
+/// (docs/operate/storage.md).
 public struct DiskRoom: Sendable {
     private let path: String
-    /// Whether the member's data, WAL or a tablespace is on that disk.
+    /// Whether the file system of `path` also holds the member's data directory, its WAL or one of its
+    /// tablespaces.
     private let isShared: Bool
     private let limit: Int?
     private let reserve: UInt64
 
+    /// Creates the calculation for a copy that is to be stored at `path`.
+    ///
     /// - Parameters:
-    ///   - limit: the cluster's `disk_read_only_at`.
-    ///   - reserve: what the copy leaves to the member's Postgres, if they share the disk.
+    ///   - limit: The cluster's `disk_read_only_at`, in percent; nil if there is no limit.
+    ///   - reserve: The number of bytes that must stay free for the member's Postgres, if the copy shares a
+    ///     disk with it.
     public init(at path: String, beside member: PostgresInstance, limit: Int?, keeping reserve: UInt64 = 0) {
         isShared = member.dataPaths.compactMap(Self.device).contains { $0 == Self.device(of: path) }
         (self.path, self.limit, self.reserve) = (path, isShared ? limit : nil, isShared ? reserve : 0)
@@ -24,7 +30,8 @@ public struct DiskRoom: Sendable {
 
     private func bytesLeft() throws(SystemError) -> UInt64 {
         let space = try Files.space(at: path)
-        // Percentages are rounded up, so the limit is reached a point early.
+        // Disk usage is rounded up to a whole percent, so the limit takes effect as soon as usage exceeds
+        // `limit - 1` percent.
         let percent = UInt64(limit.map { $0 - 1 } ?? 100)
         if limit != nil, space.usedInodes * 100 > (space.usedInodes + space.freeInodes) * percent { return 0 }
         let usable = (space.used + space.free) / 100 * percent
@@ -35,7 +42,8 @@ public struct DiskRoom: Sendable {
         limit.map { " before the disk is \($0)% full (disk_read_only_at)" } ?? ""
     }
 
-    /// Why so many bytes do not fit; nil when they do.
+    /// Returns an error message if `bytes` more bytes do not fit on the disk, or nil if they fit. The message
+    /// refers to the operation as `work`.
     public func lack(of bytes: UInt64, for work: String) throws -> String? {
         let (needed, left) = (bytes + reserve, try bytesLeft())
         guard left < needed else { return nil }
@@ -43,9 +51,10 @@ public struct DiskRoom: Sendable {
             + belowLimit
     }
 
-    /// Why a copy that is being made must be called off now; nil while there is room.
+    /// The reason why a copy in progress must be cancelled now to leave disk space for the member's Postgres;
+    /// nil while enough space is left.
     public var exhaustion: String? {
-        // A disk that does not answer shows in the copy's own errors.
+        // A failure to read the free space is ignored here, because a broken disk makes the copy itself fail.
         guard isShared, let left = try? bytesLeft(), left <= reserve else { return nil }
         return "the disk that holds \(path) had only \(left.byteSize) left" + belowLimit
     }

@@ -1,16 +1,18 @@
 internal import Platform
 
-/// Says what takes a disk and what grows on it, from two looks.
+/// Describes for the operator what uses the space on a disk and what is growing, by comparing two snapshots
+/// of the disk's contents.
 struct DiskSurvey {
     let before: DiskContents
     let now: DiskContents
     let context: OperationContext
     let session: Connection
 
-    /// Anything smaller, in size or in growth, is left out.
+    /// The threshold, in bytes, below which a size or a growth is omitted from the description.
     private static let leastBytes: Int64 = 1 << 20
 
-    /// The kinds that grow come first, then the largest.
+    /// Returns the description of the disk's contents. The kinds of files that are growing are listed first,
+    /// and the others follow by size.
     func text() throws -> String {
         let kinds = DiskContents.Kind.allCases.map { kind in
             let (size, grown) = (now.bytes[kind] ?? 0, (now.bytes[kind] ?? 0) - (before.bytes[kind] ?? 0))
@@ -37,7 +39,8 @@ struct DiskSurvey {
         }
     }
 
-    /// The table or index that grows fastest, or else the largest.
+    /// Describes the table or index that grows fastest or, if none grows, the largest one. It returns nil if
+    /// there is no relation or its database allows no connections.
     private func leadingRelation() throws -> String? {
         let all = now.relations.map { (key: $0, grown: $1 - (before.relations[$0] ?? 0), size: $1) }
         guard let first = all.max(by: { ($0.grown, $0.size) < ($1.grown, $1.size) }),
@@ -58,7 +61,8 @@ struct DiskSurvey {
         return "\(rank): \(name ?? "a new relation") in database \(database), \(first.size.byteSize)"
     }
 
-    /// What keeps the most WAL from being removed, where that is more than two segments.
+    /// Describes what retains the most WAL: a replication slot or the archive. It returns nil unless more
+    /// than two segments are retained.
     private func walHolder() throws -> String? {
         let row = try session.query(
             """

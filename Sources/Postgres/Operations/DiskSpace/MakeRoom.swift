@@ -2,19 +2,23 @@ internal import Platform
 internal import Supervision
 internal import Synchronization
 
-/// One round of the care for a disk that fills (docs/operate/storage.md: When a disk fills).
+/// One cleanup of a disk that is filling up. The cleanup removes files that are no longer needed, and reports
+/// what uses the space (docs/operate/storage.md: When a disk fills).
 struct MakeRoom {
     let plan: RoomPlan
 
-    /// The time between the two looks that show what grows.
+    /// The time between the two disk snapshots that are compared to find out what is growing.
     private static let interval = Duration.seconds(2)
     private static let checkpointTimeout = Duration.seconds(60)
 
-    /// Whether a clone would have room if the local data were removed. All of the source counts against the
-    /// full disk, wherever its tablespaces lie.
+    /// Returns whether a new clone from `plan.source` would fit on the full disk if the local data were
+    /// removed first. The source's entire size is counted against that disk, even if some tablespaces are on
+    /// other disks.
     func fitsClone(in context: OperationContext) throws -> Bool {
         guard let source = plan.source else { return false }
-        // A stopped standby reports no delay, and its data may be the operator's way back.
+        // The data of a delayed standby must not be replaced, because the operator may need it to recover
+        // from a mistake. The delay is read from the configuration files, because a stopped standby does not
+        // report it.
         let isDelayed = try StartSettings(context: context).settingAtStart("recovery_min_apply_delay") != "0"
         let advice =
             "this standby is short of disk space: enlarge the disk. The agent will not free space by "
@@ -28,7 +32,10 @@ struct MakeRoom {
         return try Files.freeBytes(at: plan.path) + freed >= needed
     }
 
-    /// - Parameter survey: set as soon as it is known, even if the rest fails.
+    /// Frees disk space, and finds out what is filling the disk.
+    ///
+    /// - Parameter survey: Receives the description of the disk's contents. It is set as soon as it is known,
+    ///   so that the caller has it even if a later step throws.
     func run(in context: OperationContext, survey: inout String?) throws {
         let instance = context.instance
         let session = try context.openSession()
@@ -36,7 +43,8 @@ struct MakeRoom {
             try ReadOnlyMode(context: context, session: session).endWriters(except: role)
         }
         try context.verified.cloneFiles.withLockIfAvailable { _ in
-            // A session that still answers proves that no clone has run since the round began.
+            // A clone stops Postgres. So if this session still answers, no clone has run since the cleanup
+            // began, and the plan's view of the data is still valid.
             _ = try session.query("select", until: context.deadline)
             try Files.removeTree(instance.unfinishedDirectory)
             if plan.isDataValid { DataDirectory.releasePrevious(instance) }
@@ -45,7 +53,8 @@ struct MakeRoom {
         Deadline.pause(Self.interval)
         let now = DiskContents(of: instance, onDiskOf: plan.path)
         survey = try DiskSurvey(before: before, now: now, context: context, session: session).text()
-        // Each checkpoint costs full-page writes, and frees nothing but WAL.
+        // A checkpoint frees only WAL, and causes extra full-page writes. So it is run only if the WAL is
+        // larger than a twentieth of the free space.
         guard plan.checkpoints, try UInt64(now.bytes[.wal] ?? 0) > Files.freeBytes(at: plan.path) / 20 else {
             return
         }

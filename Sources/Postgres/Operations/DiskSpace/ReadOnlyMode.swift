@@ -1,25 +1,30 @@
 internal import Platform
 internal import Supervision
 
-/// What `default_transaction_read_only` alone does not do when a disk is full: it would bar the operator too,
-/// and no transaction that has begun.
+/// Enforces the read-only mode that the cluster enters when a disk is nearly full.
+///
+/// Setting `default_transaction_read_only` is not enough. That setting would also block the operator, who
+/// must be able to free space, and it does not affect transactions that are already running. So this type
+/// exempts the operator's role, and terminates sessions that keep writing.
 package struct ReadOnlyMode {
     private static let setting = "default_transaction_read_only"
 
-    /// The settings of every member while writes are refused. Reads write page images to the WAL when they
-    /// set hint bits, so those are compressed.
+    /// The Postgres settings that every member uses while the cluster is read-only. They turn
+    /// `wal_compression` on, because even reads write full-page images to the WAL when they set hint bits.
     package static let settings: [(key: String, value: String)] = [
         (setting, "on"), ("wal_compression", "on"),
         ("matriarch.read_only_reason", "a disk is nearly full (disk_read_only_at): see matriarch status"),
     ]
 
     let context: OperationContext
-    /// A session on the primary.
+    /// A superuser session on the primary.
     let session: Connection
 
-    /// Stands beside the operator role's own value of the setting, where that is the agent's doing.
+    /// The name of a custom setting that the agent stores on the operator's role when it turns
+    /// `default_transaction_read_only` off for that role. It shows that the agent set the value and must
+    /// reset it later, whereas a value that the operator set is left alone.
     private static let mark = "matriarch.writes_on_full_disk"
-    /// The time that transactions have to finish by themselves.
+    /// The grace period in which writing transactions may finish before their sessions are terminated.
     private static let grace = Duration.seconds(1)
 
     func reconcile(_ configuration: ManagedConfiguration) throws {
@@ -39,7 +44,8 @@ package struct ReadOnlyMode {
                 changes = ["reset \(Self.setting)", "reset \(Self.mark)"]
             }
             if !changes.isEmpty {
-                // Postgres takes a name with a dot only if the session knows it. One text is one transaction.
+                // `ALTER ROLE … SET` accepts a custom setting only if the session already knows its name,
+                // hence the `set local`. The statements are sent in one query, and so run in one transaction.
                 let statements = ["set local \(Self.mark) = on"] + changes.map { "alter role \(name) \($0)" }
                 _ = try session.command(statements.joined(separator: "; "), until: context.deadline)
             }
@@ -47,7 +53,9 @@ package struct ReadOnlyMode {
         if configuration.isReadOnly { try endWriters(except: role) }
     }
 
-    /// Ends the sessions whose transaction began before the last reload, and has written.
+    /// Terminates the sessions whose transaction has written data and began before the last configuration
+    /// reload, so that the read-only setting does not apply to it. The sessions of `role` and of the agent
+    /// are spared, and so are commits that are waiting for a standby.
     func endWriters(except role: String) throws {
         let writers = """
             from pg_stat_activity where backend_type = 'client backend' and backend_xid is not null

@@ -1,15 +1,18 @@
 internal import Supervision
 
-/// The slot by which a member keeps the WAL that the archive may lack
-/// (docs/internals/archive.md: Archiving).
+/// Maintains the physical replication slot with which a member retains WAL that may not be archived yet. If
+/// the primary fails, its successor can then still archive that WAL (docs/internals/archive.md: Archiving).
 struct ArchiveSlot {
     let context: OperationContext
     let session: Connection
 
-    /// The slot of a member always ends in a hash, so no member's is called so.
+    /// The name of the slot. It can't collide with the slot for a member, because the names of those slots
+    /// always end in a hash.
     static let name = "matriarch_archive"
 
-    /// - Parameter isLost: set when Postgres has removed WAL that the slot was to keep.
+    /// Creates, advances or drops the slot, as `hold` requests.
+    ///
+    /// - Parameter isLost: Is set to true if Postgres has removed WAL that the slot was meant to retain.
     func maintain(_ hold: ArchiveHold, isStandby: Bool, isLost: inout Bool) throws {
         let status = try query(
             "select coalesce(wal_status, '') from pg_replication_slots where slot_name = $1")
@@ -17,7 +20,8 @@ struct ArchiveSlot {
             _ = try query("select pg_drop_replication_slot($1)")
         }
         guard case .keep(let from) = hold else { return }
-        // A primary keeps its own unarchived WAL without a slot.
+        // A primary retains its own unarchived WAL even without a slot. So on a primary, an invalidated slot
+        // counts as a loss only if the WAL at `from` is really gone.
         if status == "lost" { isLost = try isStandby || !hasWAL(at: from) }
         if status == nil || status == "lost" {
             _ = try query("select pg_create_physical_replication_slot($1, true)")

@@ -1,18 +1,22 @@
 internal import Platform
 internal import Supervision
 
-/// Fetches the files of the primary's logical slots for the next start (protocol: Logical slots).
+/// Copies the files of the primary's logical replication slots to this standby, which loads them at its next
+/// start (protocol: Logical slots).
 struct FetchSlots {
     let plan: SlotFetchPlan
 
     private static let sourceTimeout = Duration.seconds(3)
-    /// A decoder's snapshot lists transactions and usually takes kilobytes.
+    /// The size limit, in bytes, for a logical decoding snapshot file. Such a file lists transaction IDs, and
+    /// usually has only a few kilobytes.
     static let snapshotBytes = 16 << 20
-    /// How often a slot may move on while it is read.
+    /// The number of attempts to read a slot. An attempt fails if the slot advances while its files are being
+    /// read.
     private static let readAttempts = 3
 
-    /// Does all slow work ahead of the restart that loads the slots, including the checkpoint that the stop
-    /// would make. A slot that is here already needs only that restart.
+    /// Fetches the planned slots, and then runs a checkpoint. All slow work is thus done before the restart
+    /// that loads the slots, and the shutdown has little left to write. A slot whose files are already in
+    /// `pg_replslot` is not fetched, because it needs only the restart.
     func run(in context: OperationContext) throws {
         let files = SlotFiles(instance: context.instance)
         try files.discardFetched()
@@ -41,10 +45,11 @@ struct FetchSlots {
         try SlotCopies(context: context).openLongSession().checkpoint { !context.cancellation.isCancelled }
     }
 
-    /// Reads the slot from the primary's disk, with the decoder's snapshot at its restart LSN.
+    /// Reads a slot's state file from the primary, together with the logical decoding snapshot for the slot's
+    /// `restart_lsn`, if that snapshot exists.
     ///
-    /// Without that snapshot a decoder waits for all transactions of that moment to end, and skips those that
-    /// commit meanwhile.
+    /// Without the snapshot, decoding would wait until all transactions that were running at that LSN have
+    /// ended, and would skip the transactions that commit in the meantime.
     private func read(_ name: String, _ session: Connection) throws -> (SlotState, [UInt8]?) {
         let path = "pg_replslot/\(name)/state"
         for _ in 0..<Self.readAttempts {
@@ -58,8 +63,9 @@ struct FetchSlots {
                 "pg_logical/snapshots/\(SlotFiles.snapshotName(slot.restart))", session,
                 limit: Self.snapshotBytes)
             if snapshot != nil { return (slot, snapshot) }
-            // Only a slot that has not moved since its creation has no snapshot, because Postgres keeps one
-            // while a slot needs it.
+            // Postgres keeps a snapshot for as long as a slot needs it. So either the slot has just advanced,
+            // or it has never advanced since its creation and has no snapshot. Reading the slot again shows
+            // which.
             let again = try SlotState(try file(path, session, limit: 4096) ?? [], from: path)
             if again.restart == slot.restart { return (slot, nil) }
         }

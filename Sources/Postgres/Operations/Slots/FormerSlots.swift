@@ -1,11 +1,12 @@
 internal import Platform
 internal import Supervision
 
-/// The slots that Patroni or repmgr kept for its standbys on an adopted primary. Each holds the WAL that its
-/// standby needs until that standby streams as a member.
+/// Tracks and eventually drops the replication slots that Patroni or repmgr created for standbys, on a
+/// primary that Matriarch has adopted. Each slot must retain WAL for its standby until that standby streams
+/// as a member of this cluster.
 ///
-/// The mark is a file in the slot's own directory. Postgres removes it with the slot, and no base backup has
-/// it.
+/// Such a slot is *marked* by a file in the slot's own directory under `pg_replslot`. Postgres removes the
+/// file together with the slot, and base backups do not contain it.
 package struct FormerSlots {
     let instance: PostgresInstance
 
@@ -16,10 +17,11 @@ package struct FormerSlots {
     private var directory: String { instance.data("pg_replslot") }
     private func markFile(_ slot: String) -> String { "\(directory)/\(slot)/\(Self.markName)" }
 
-    /// Postgres must be stopped.
+    /// Marks the given slots as belonging to the previous HA manager. Postgres must be stopped.
     ///
-    /// - Parameter certain: the slots that can't be a user's, each with its standby's name as it would be
-    ///   written in a slot's. Their mark holds how many slots there were, and that name.
+    /// - Parameter certain: The slots that certainly belong to the HA manager and not to a user. Each maps to
+    ///   the name of its standby, spelled as in a slot name. The marker file of such a slot contains the
+    ///   total number of `slots` and that name. The marker files of the other slots are empty.
     package func mark(_ slots: [String], certain: [String: String]) throws {
         for slot in slots where certain[slot] != nil || !Files.exists(markFile(slot)) {
             let text = certain[slot].map { "\(slots.count) \($0)\n" } ?? ""
@@ -27,7 +29,8 @@ package struct FormerSlots {
         }
     }
 
-    /// Postgres must be stopped. If this gets no further than the new name, Postgres removes the rest.
+    /// Removes a slot's directory. Postgres must be stopped. The directory is first renamed to `NAME.tmp`, so
+    /// that Postgres removes the rest at its next start if the agent is interrupted.
     package func remove(_ slot: String) throws {
         let doomed = "\(directory)/\(slot).tmp"
         try Files.removeTree(doomed)
@@ -35,10 +38,12 @@ package struct FormerSlots {
         try Files.removeTree(doomed)
     }
 
-    /// Drops each marked slot that is unused and whose standby has become a member.
+    /// Drops each marked slot that is inactive and whose standby has become a member. An inactive slot that
+    /// certainly belonged to the HA manager is also dropped if it has lost its WAL.
     ///
-    /// Where the standbys have other names as members, their slots go when there are as many members as
-    /// unused slots.
+    /// A standby may have joined under a different name. So the slots that certainly belonged to the HA
+    /// manager are also dropped once the number of streaming members has reached the number of marked slots
+    /// that are no longer in use.
     func dropUnneeded(_ session: Connection, _ goals: [SlotGoal], in context: OperationContext) throws {
         let marked = try Files.list(directory).filter { Files.exists(markFile($0)) }
         if marked.isEmpty { return }
@@ -71,7 +76,8 @@ package struct FormerSlots {
         }
     }
 
-    /// A member's slot is called `matriarch_NAME_HASH`.
+    /// Returns whether the slot name `member` belongs to a member that is named `standby`. The slot for a
+    /// member is called `matriarch_NAME_HASH`.
     private static func isNamesake(_ member: String, of standby: String) -> Bool {
         let start = "matriarch_\(standby)_"
         return member.hasPrefix(start) && !member.dropFirst(start.count).contains("_")

@@ -1,17 +1,21 @@
 internal import Supervision
 
-/// One round of slot maintenance: physical slots, the WAL that they keep, slot settings and copies of logical
-/// slots.
+/// One run of the periodic maintenance of the local replication slots. It covers the physical slots for the
+/// other members, the slot that retains unarchived WAL, the slot-related settings, and a standby's copies of
+/// the primary's logical slots.
 struct MaintainSlots {
     let care: SlotCare
 
-    /// Advances slots that nobody streams from, and recreates those that lost their WAL.
+    /// Runs the maintenance. Among other things, it advances the slots that no standby is streaming from, and
+    /// recreates the slots that have lost their WAL.
     ///
-    /// - Parameter found: the slots that exist afterwards, also when the round failed in part.
+    /// - Parameter found: Receives the report on the slots that exist afterwards. It may be set even if this
+    ///   function throws, because some errors are thrown only at the end.
     func run(in context: OperationContext, found: inout SlotReport?, hasLostHold: inout Bool) throws {
         let session = try Roles(context: context).openRepairSession(
             context.verified.credentials, pausesLogging: true)
-        // A repair resumes the logging, or ends in another session.
+        // If `openRepairSession` had to repair a role, it has resumed the session's logging or has opened a
+        // different session. The logging must then be paused again.
         if !session.isLoggingPaused { try session.pauseLogging(until: context.deadline) }
         try PhysicalSlots(context: context).maintainPhysical(session, care.physical)
         let isStandby = try session.query("select pg_is_in_recovery()", until: context.deadline).value == "t"
@@ -23,12 +27,14 @@ struct MaintainSlots {
             SlotSettings(context: context).maintainSlotSettings(
                 session, standbys: isStandby ? nil : care.standbys, isDemoted: care.isDemoted)
             if isStandby {
-                // Another primary may set a newer password, which a promotion must not take back.
+                // A standby forgets the cached credentials. Another primary may set a newer password, and
+                // this member must not restore the old password after its own promotion.
                 context.verified.forgetCredentials()
                 if care.isDemoted { try PhysicalSlots(context: context).dropSlotOfSource(session) }
                 try SlotCopies(context: context).maintainSlotCopies(session, care)
             } else if let credentials = context.verified.credentials {
-                // A password that was changed by hand would keep new connections out.
+                // Repair the roles here too, because standbys could not reconnect if somebody had changed the
+                // replication password by hand.
                 try Roles(context: context).reconcileOwnRoles(session, credentials)
             }
             try FormerSlots(instance: context.instance).dropUnneeded(session, care.physical, in: context)
@@ -41,7 +47,8 @@ struct MaintainSlots {
         if let failure { throw failure }
     }
 
-    /// The other slots are maintained even when none is free for the hold.
+    /// Maintains the slot that retains unarchived WAL. A failure is only reported, so that the other slots
+    /// are still maintained when, for example, `max_replication_slots` leaves no room for this slot.
     private func maintain(_ hold: ArchiveHold, _ slot: ArchiveSlot, _ isStandby: Bool, _ isLost: inout Bool) {
         var warning: String?
         do { try slot.maintain(hold, isStandby: isStandby, isLost: &isLost) } catch {

@@ -1,6 +1,7 @@
 internal import Supervision
 
-/// The physical slots that are kept here for the other members (protocol: Slots).
+/// Creates, advances and drops the physical replication slots that this member keeps for the other members
+/// (protocol: Slots).
 struct PhysicalSlots {
     let context: OperationContext
 
@@ -11,12 +12,16 @@ struct PhysicalSlots {
         var isLost: Bool
         var activePID: String?
         var restart: LSN?
-        /// The slot has an `xmin`, which keeps dead rows for its standby's queries.
+        /// Whether the slot has an `xmin`, which keeps vacuum from removing dead rows that the standby's
+        /// queries may need.
         var keepsRows: Bool
     }
 
-    /// Makes exactly the wanted slots exist, each with WAL reserved, and drops our other slots. The hold
-    /// for the archive goes with the last other member, because no round would advance it any more.
+    /// Creates the `wanted` slots that are missing or invalidated, and drops all other physical slots whose
+    /// names begin with `matriarch_`.
+    ///
+    /// The slot that retains unarchived WAL (`ArchiveSlot`) is dropped only if `wanted` is empty. This member
+    /// is then the only data member, and the periodic maintenance would no longer advance that slot.
     func reconcileSlots(_ session: Connection, _ wanted: [String]) throws {
         var present: Set<String> = []
         for slot in try ownSlots(session) {
@@ -32,7 +37,7 @@ struct PhysicalSlots {
     func maintainPhysical(_ session: Connection, _ goals: [SlotGoal]) throws {
         let slots = try ownSlots(session)
         for goal in goals {
-            // The slot is missing if the session broke while it was being recreated.
+            // The slot can be missing if the session was lost between dropping and recreating the slot.
             guard let slot = slots.first(where: { $0.name == goal.slot }) else {
                 try create(session, goal.slot)
                 continue
@@ -46,8 +51,11 @@ struct PhysicalSlots {
         }
     }
 
-    /// Drops the slot through which the source followed this cluster before its promotion. The data says
-    /// which cluster writes it, so the slot of a third site stays.
+    /// Drops the slot through which another cluster replicated from this one, now that the roles are reversed
+    /// and the other cluster is this cluster's source.
+    ///
+    /// The slot's name ends with a hash of the other cluster's identifier. That identifier is read from the
+    /// replicated data (`RoleMarker`), so the slot of any third cluster is kept.
     func dropSlotOfSource(_ session: Connection) throws {
         let question = """
             select slot_name from pg_replication_slots
@@ -75,10 +83,12 @@ struct PhysicalSlots {
             until: context.deadline)
     }
 
-    /// Recreates a slot, because advancing it does not clear its `xmin`. A temporary slot reserves the WAL
-    /// first, so that nothing is lost that the standby still needs.
+    /// Recreates a slot in order to clear its `xmin`, which advancing the slot does not do. A temporary slot
+    /// reserves the WAL before the old slot is dropped, so that no WAL is removed that the standby still
+    /// needs.
     ///
-    /// - Returns: false when a new slot would not reserve WAL from early enough.
+    /// - Returns: False if the slot was left unchanged, because no temporary slot could be created or because
+    ///   a new slot would not retain the WAL from `reached` onwards.
     private func renew(_ session: Connection, _ slot: Slot, for reached: LSN) throws -> Bool {
         let probe = "matriarch_renewal"
         let hold = "select lsn from pg_create_physical_replication_slot($1, true, true)"
@@ -86,7 +96,8 @@ struct PhysicalSlots {
         do throws(PostgresError) {
             begin = try session.query(hold, [probe], until: context.deadline).value.flatMap { LSN($0) }
         } catch {
-            // No slot is free. This slot keeps its `xmin`, and the other slots are still maintained.
+            // The server refused the temporary slot, typically because all slots are in use. The old slot
+            // then keeps its `xmin`, and the maintenance continues with the other slots.
             guard case .server = error.kind else { throw error }
             return false
         }
@@ -116,8 +127,8 @@ struct PhysicalSlots {
         }
     }
 
-    /// The slot reserves WAL at once. Otherwise it would keep nothing until its standby connects, and could
-    /// not be advanced.
+    /// Creates a physical slot that reserves WAL immediately. Otherwise the slot would retain no WAL until
+    /// its standby connects, and could not be advanced.
     private func create(_ session: Connection, _ name: String) throws {
         _ = try session.query(
             "select pg_create_physical_replication_slot($1, true)", [name], until: context.deadline)

@@ -1,14 +1,15 @@
 internal import Platform
 internal import Supervision
 
-/// Maintains a standby's copies of the primary's logical slots (protocol: Logical slots).
+/// Maintains a standby's copies of the primary's logical replication slots, which let the slots' consumers
+/// continue after a failover (protocol: Logical slots).
 package struct SlotCopies {
     let context: OperationContext
 
     private var instance: PostgresInstance { context.instance }
 
-    /// The application name of sessions that may take long. Unlike the agent's other sessions, a promotion
-    /// ends them.
+    /// The `application_name` of the sessions that run slow statements, such as advancing a slot. A promotion
+    /// terminates these sessions, but not the agent's other sessions.
     private static let applicationName = "matriarchd-slots"
     private static let advanceTimeout = Duration.seconds(30)
 
@@ -56,6 +57,8 @@ package struct SlotCopies {
             """, [name], until: context.deadline)
     }
 
+    /// Terminates the process that is using the slot, if there is one, and waits up to 5 seconds for it to
+    /// exit.
     func endUser(of slot: String, _ session: Connection) throws(PostgresError) {
         _ = try session.query(
             """
@@ -64,11 +67,12 @@ package struct SlotCopies {
             """, [slot], until: context.deadline)
     }
 
-    /// Advances slot copies, never past the replayed WAL. That also holds after a promotion, where another
-    /// timeline begins.
+    /// Advances slot copies, but never past the last replayed LSN. That limit also applies after a promotion,
+    /// because the WAL beyond that LSN belongs to a new timeline.
     ///
-    /// - Parameter limit: the deadline for all steps together.
-    /// - Returns: the error of the first slot that could not be advanced; the others are still tried.
+    /// - Parameter limit: The deadline for all steps together. If it is nil, each step gets `advanceTimeout`.
+    /// - Returns: The first error, or nil if there was none. After an ordinary SQL error, the remaining slots
+    ///   are still tried.
     func advance(_ steps: [SlotCare.Advance], until limit: Deadline? = nil) -> PostgresError? {
         var failure: PostgresError?
         var open: (database: String, session: Connection)?
@@ -82,7 +86,8 @@ package struct SlotCopies {
                     open = (step.database, session)
                 }
                 let end = limit ?? Deadline.after(Self.advanceTimeout)
-                // A statement that nobody waits for any more would keep the slot from its consumer.
+                // Set a timeout on the server too. A statement that kept running after the agent gave up on
+                // it would keep the slot active, so that the consumer could not use the slot.
                 let milliseconds = max(1, end.remaining.milliseconds)
                 _ = try session.query("set statement_timeout = \(milliseconds)", until: context.deadline)
                 _ = try session.query(
@@ -93,18 +98,20 @@ package struct SlotCopies {
                     """, [step.slot, step.to.description], until: end)
             } catch {
                 failure = failure ?? error
-                // The statement timed out or was ended, perhaps by a promotion, which waits for the end of
-                // this round.
+                // Stop if the connection failed, or if the statement timed out or was terminated (SQLSTATE
+                // class 57). A promotion may have terminated it, and is then waiting for this maintenance to
+                // end.
                 guard case .server(let state) = error.kind, state.category != "57" else { return failure }
             }
         }
         return failure
     }
 
-    /// Abridges a list of names for an event.
+    /// Joins slot names into a comma-separated list for an event message. A long list is shortened.
     package static func list(_ names: [String]) -> String { SlotList.abridged(names).joined(separator: ", ") }
 
-    /// Turns the slot copies into this primary's own slots.
+    /// Turns the slot copies into ordinary slots, now that this member is the primary. A copy that was never
+    /// proven safe is dropped instead, because vacuum may have removed catalog rows that it needs.
     func releaseSlotCopies(_ session: Connection) throws {
         var record = try SlotRecord.read(instance)
         if record.copies.isEmpty { return }

@@ -1,20 +1,23 @@
 internal import Platform
 package import Supervision
 
-/// The file in which Postgres keeps a slot (replication/slot.c, ReplicationSlotOnDisk), as far as versions 14
-/// to 19 agree on it.
+/// The contents of the file `pg_replslot/NAME/state`, in which Postgres stores a replication slot
+/// (`ReplicationSlotOnDisk` in replication/slot.c). This type accesses only the fields whose position does
+/// not vary among Postgres 14 to 19.
 package struct SlotState {
     private(set) var bytes: [UInt8]
     package let name: String
 
     private static let magic: UInt64 = 0x105_1CA1
-    /// The header holds magic, checksum, version and length. The slot's data follows.
+    /// The size of the file's header, which holds the magic number, the checksum, the format version and the
+    /// length. The slot's data follows the header.
     private static let headerBytes = 16
     private static let uncheckedBytes = 8
     private static let nameBytes = 64
-    /// The first version of the file with the last two fields, which is that of Postgres 17.
+    /// The first format version that has the fields `synced` and `failover`. Postgres 17 introduced it.
     private static let versionWithFailover: UInt64 = 5
 
+    /// The byte ranges of the fields within the state file.
     private enum Field {
         static let checksum = 4..<8
         static let version = 8..<12
@@ -26,7 +29,10 @@ package struct SlotState {
         static let failover = 194..<195
     }
 
-    /// - Throws: for a file that Postgres would end over when it starts.
+    /// Parses the contents of a state file.
+    ///
+    /// - Throws: An error if the size, the magic number or the checksum is wrong. Postgres would fail to
+    ///   start with such a file.
     init(_ bytes: [UInt8], from path: String) throws {
         self.bytes = bytes
         let nameField = bytes.dropFirst(Self.headerBytes).prefix(Self.nameBytes)
@@ -39,11 +45,11 @@ package struct SlotState {
         }
     }
 
-    /// A logical slot is bound to a database, and a physical slot is not.
+    /// Whether the slot is logical. Only a logical slot has a database OID.
     package var isLogical: Bool { self[Field.database] != 0 }
-    /// Postgres removes all others when it starts.
+    /// Whether the slot is persistent. Postgres removes temporary and ephemeral slots when it starts.
     var isPersistent: Bool { self[Field.persistency] == 0 }
-    /// Decoding begins at this LSN, so the WAL from here on is needed.
+    /// The slot's `restart_lsn`. Decoding begins at this LSN, so the slot needs all WAL from there on.
     var restart: LSN { LSN(self[Field.restart]) }
     var confirmed: LSN { LSN(self[Field.confirmed]) }
     var isFailover: Bool { hasFailoverFields && self[Field.failover] != 0 }
@@ -71,22 +77,24 @@ package struct SlotState {
     }
 }
 
-/// The directories of a data directory in which slots lie.
+/// Reads and writes the files of replication slots in a data directory. It handles Postgres' own
+/// `pg_replslot`, and the staging directory for slots that were fetched from the primary.
 package struct SlotFiles {
     let instance: PostgresInstance
 
     package init(instance: PostgresInstance) { self.instance = instance }
 
-    /// Far above what a slot takes.
+    /// The size limit, in bytes, for reading a slot's state file. A real state file is much smaller.
     private static let mostBytes = 4096
 
     private var directory: String { instance.data("pg_replslot") }
     private var snapshots: String { instance.data("pg_logical/snapshots") }
-    /// This directory holds the slot copies that the next start loads.
+    /// The path of the staging directory for slots that were fetched from the primary. The agent installs
+    /// those slots before the next start of Postgres.
     var fetched: String { instance.data(Self.fetchedName) }
     package static let fetchedName = "matriarch_slots"
 
-    /// What Postgres will find when it starts.
+    /// Returns the persistent slots in `pg_replslot`, which are the slots that Postgres loads when it starts.
     package func present() throws -> [SlotState] {
         try Files.list(directory).filter { !$0.hasSuffix(".tmp") }.compactMap { name in
             let path = "\(directory)/\(name)/state"
@@ -96,18 +104,20 @@ package struct SlotFiles {
         }
     }
 
-    /// Replaces the state of an existing slot. Postgres must be stopped.
+    /// Overwrites the state file of an existing slot. Postgres must be stopped.
     func rewrite(_ slot: SlotState) throws {
         try Files.replaceDurably("\(directory)/\(slot.name)/state", slot.bytes)
     }
 
-    /// A decoding that begins at `restart` takes what it knew there from this file.
+    /// Returns the name of the file in `pg_logical/snapshots` from which logical decoding restores its
+    /// snapshot when it begins at the LSN `restart`.
     static func snapshotName(_ restart: LSN) -> String {
         restart.description.split(separator: "/").joined(separator: "-") + ".snap"
     }
 
     package func discardFetched() throws { try Files.removeTree(fetched) }
 
+    /// Stores a slot that was fetched from the primary, and its decoding snapshot, in the staging directory.
     func lay(_ slot: SlotState, snapshot: [UInt8]?) throws {
         try Files.makeDirectory(fetched)
         let path = "\(fetched)/\(slot.name)"
@@ -125,7 +135,8 @@ package struct SlotFiles {
         }
     }
 
-    /// Puts a fetched slot where Postgres finds it. Postgres must be stopped.
+    /// Copies a fetched slot from the staging directory into `pg_replslot`, and its snapshot into
+    /// `pg_logical/snapshots`. Postgres must be stopped.
     func install(_ slot: SlotState) throws {
         let path = "\(fetched)/\(slot.name)"
         let snapshot = "\(snapshots)/\(Self.snapshotName(slot.restart))"
@@ -133,26 +144,33 @@ package struct SlotFiles {
             try Files.replaceDurably(
                 snapshot, try Files.readAll("\(path)/snapshot", limit: FetchSlots.snapshotBytes))
         }
-        // Postgres removes a directory of this name if the installation gets no further.
+        // The slot is built in a directory with the suffix `.tmp`, which Postgres removes at its next start
+        // if the agent is interrupted.
         let unfinished = "\(directory)/\(slot.name).tmp"
         try Files.removeTree(unfinished)
         try Files.makeDirectory(unfinished)
         try Files.replaceDurably("\(unfinished)/state", slot.bytes)
-        // A temporary slot of that name may have left this behind.
+        // A temporary slot of the same name may have left its directory behind, which would block the rename.
         try Files.removeTree("\(directory)/\(slot.name)")
         try Files.renameDurably(unfinished, to: "\(directory)/\(slot.name)")
     }
 }
 
-/// Which of the slots here are copies of the primary's, and what is known of them.
+/// The file `matriarch_slots.conf`, which records which local slots are copies of the primary's logical
+/// slots. For each copy it also records whether the copy is *proven*, meaning that vacuum cannot have removed
+/// catalog rows that the copy needs. A proof is valid for one *era*, which is one run of the primary's
+/// Postgres on one timeline.
 ///
-/// It is kept where Postgres reads it as settings, so that what copies ask of a standby is in force exactly
-/// while there are any: without its feedback the primary would clean away what they need.
+/// Postgres reads the file as a configuration file, and the records are comment lines in it. The file turns
+/// `hot_standby_feedback` on exactly while there are copies. Without that feedback, the primary would vacuum
+/// away catalog rows that the copies need.
 package struct SlotRecord {
     package static let fileName = "matriarch_slots.conf"
-    /// The era of slots that this very Postgres had as primary.
+    /// The special value of `SlotCopy.provenIn` for slots that this Postgres had when it was the primary
+    /// itself.
     static let formerPrimary = "former-primary"
-    /// The era of slots that Postgres's slot synchronization created.
+    /// The special value of `SlotCopy.provenIn` for slots that Postgres created through
+    /// `sync_replication_slots`.
     static let synced = "synced"
 
     let instance: PostgresInstance
@@ -174,10 +192,12 @@ package struct SlotRecord {
     mutating func note(_ name: String, provenIn era: String?) { copies[name] = SlotCopy(provenIn: era) }
     mutating func keepOnly(_ names: [String]) { copies = copies.filter { names.contains($0.key) } }
 
-    /// The slot copies whose catalogs are not known to be complete.
+    /// The names of the slot copies that are not proven safe: vacuum may have removed catalog rows that they
+    /// need.
     var unproven: [String] { copies.filter { $0.value.provenIn == nil }.keys.sorted() }
 
-    /// The file is written even when it is empty, because Postgres would log its absence at each reload.
+    /// Saves the record. The file is written even if there are no slot copies, because Postgres would
+    /// otherwise log the missing file at each reload.
     package func write() throws {
         var text = "# Written by matriarchd; do not edit this file. Copies of the primary's logical slots:\n"
         for (name, copy) in copies.sorted(by: { $0.key < $1.key }) {

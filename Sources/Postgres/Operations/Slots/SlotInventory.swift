@@ -1,11 +1,13 @@
 internal import Platform
 internal import Supervision
 
-/// Reads which logical slots exist on this server, for reports (protocol: Logical slots).
+/// Queries the replication slots of the local Postgres, and builds the `SlotReport` that describes them
+/// (protocol: Logical slots).
 struct SlotInventory {
     let context: OperationContext
 
-    /// Changes when a logical slot is created, dropped or advanced; null while there is none.
+    /// A query for a hash of all logical slots. The hash changes when a logical slot is created, dropped or
+    /// advanced, and is null while there is no logical slot.
     static let slotDigest = """
         select sum(hashtext(concat(slot_name, datoid, plugin, two_phase, confirmed_flush_lsn)))
         from pg_get_replication_slots() where slot_type = 'logical' and not temporary
@@ -25,7 +27,8 @@ struct SlotInventory {
         return report
     }
 
-    /// The logical slots here, with what is known of those that are copies. Every synced slot is a copy.
+    /// Returns the local logical slots. The property `copy` is set on each slot that is a copy of a slot on
+    /// the primary. A slot that Postgres created through `sync_replication_slots` always counts as a copy.
     func standbySlots(_ session: Connection, isPromoted: Bool = false) throws -> [LogicalSlot] {
         let copies = try SlotRecord.read(context.instance).copies
         return try logicalSlots(session, isStandby: !isPromoted, until: context.deadline).map { slot in
@@ -36,8 +39,11 @@ struct SlotInventory {
         }
     }
 
-    /// Reads the catalog horizons held for standbys first, and the slots afterwards, because only a slot that
-    /// was read later proves a copy.
+    /// Returns the primary's logical slots, and the `catalog_xmin` that each standby's physical slot retains.
+    ///
+    /// The order of the queries matters. A standby's copy of a logical slot is proven safe from vacuum by
+    /// comparing it with the original slot as it was *after* the retention had been observed. So the physical
+    /// slots are read first.
     func primarySlots(_ session: Connection, until limit: Deadline) throws -> SlotReport {
         let era = try session.query(
             """
@@ -59,8 +65,10 @@ struct SlotInventory {
         return SlotReport(era: era, held: slots.isEmpty ? [] : held, logical: slots)
     }
 
-    /// Segment names have a fixed length, so without the timeline the least name is the oldest. Recycled
-    /// segments have later names.
+    /// Returns the LSN at which the oldest segment in `pg_wal` begins; nil if there is no segment.
+    ///
+    /// Segment names have a fixed length, so the smallest name, ignoring the timeline, is that of the oldest
+    /// segment. Recycled segments do not interfere, because they are renamed to future segment numbers.
     func oldestWAL(_ session: Connection) throws -> LSN? {
         let row = try session.query(
             """
@@ -74,7 +82,9 @@ struct SlotInventory {
         return LSN(segment.number * bytes)
     }
 
-    /// Columns that older versions lack are read through JSON. A slot that is being created is left out.
+    /// Reads the logical slots from `pg_replication_slots`, except for any slot that is still being created.
+    /// Columns that older Postgres versions lack are read through `to_jsonb`, so that one query works on all
+    /// versions.
     private func logicalSlots(
         _ session: Connection, isStandby: Bool, until limit: Deadline
     ) throws -> [LogicalSlot] {
@@ -95,7 +105,7 @@ struct SlotInventory {
                 name: name, database: row[1] ?? "", plugin: plugin, confirmed: confirmed,
                 catalogXmin: row[4].flatMap { TransactionID($0) } ?? TransactionID(0), isLost: row[5] == "t")
             (slot.isTwoPhase, slot.isFailover) = (row[6] == "t", row[7] == "true")
-            // The mark stays after a promotion, and means nothing there.
+            // The `synced` flag stays set after a promotion, but has no meaning on a primary.
             if isStandby, row[8] == "true" { slot.isSynced = true }
             return slot
         }

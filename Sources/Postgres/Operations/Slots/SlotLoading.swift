@@ -1,13 +1,14 @@
 internal import Platform
 internal import Supervision
 
-/// Installs fetched logical slots before a standby starts (protocol: Logical slots).
+/// Installs the copies of logical slots that were fetched from the primary into the data directory, before a
+/// standby's Postgres starts (protocol: Logical slots).
 struct SlotLoading {
     let context: OperationContext
 
     private var instance: PostgresInstance { context.instance }
 
-    /// An event names this many of the slots that cannot be copied.
+    /// The maximum number of per-slot errors that one event message lists.
     private static let reasonsShown = 5
 
     static func brief(_ reasons: [String]) -> String {
@@ -15,11 +16,14 @@ struct SlotLoading {
         return reasons.prefix(reasonsShown).joined(separator: "; ") + (rest > 0 ? "; and \(rest) more" : "")
     }
 
-    /// Which slots the next start of this standby can take.
+    /// Decides which slot copies this standby can load at its next start. A copy needs a free slot, and the
+    /// WAL segment that contains its `restart_lsn`.
     struct Intake {
-        /// With more than `max_replication_slots` Postgres does not start.
+        /// The number of slots that can still be added. Postgres does not start if it finds more slots than
+        /// `max_replication_slots` allows.
         var room: Int
         let segmentBytes: UInt64
+        /// The numbers of the WAL segments in the local `pg_wal`.
         let segments: Set<UInt64>
 
         mutating func admit(_ slot: SlotState) throws {
@@ -49,7 +53,9 @@ struct SlotLoading {
         return Intake(room: most - present, segmentBytes: bytes, segments: Set(segments))
     }
 
-    /// A copy that cannot be prepared is reported and left out: the standby is needed more than the slot.
+    /// Installs the fetched slot copies, and sets the `synced` flag of the copies of failover slots. A
+    /// failure in either step is only reported, because starting the standby is more important than having
+    /// the slot.
     func prepareSlotCopies() throws {
         do { try loadFetchedSlots() } catch {
             context.note("this standby could not load its copies of the primary's logical slots: \(error)")
@@ -62,7 +68,8 @@ struct SlotLoading {
         }
     }
 
-    /// Puts what was fetched where Postgres finds it.
+    /// Installs the fetched slots into `pg_replslot`, and records them as copies that are not yet proven safe
+    /// from vacuum.
     private func loadFetchedSlots() throws {
         let files = SlotFiles(instance: instance)
         guard Files.isDirectory(files.fetched) else { return }
@@ -90,8 +97,9 @@ struct SlotLoading {
                 + "\(SlotCopies.list(admitted.map(\.name)))")
     }
 
-    /// With `sync_replication_slots` Postgres advances the copies of failover slots, and it must find them
-    /// marked as synced. Without it the agent does, which Postgres refuses for a slot with that mark.
+    /// Sets the `synced` flag in each copy of a failover slot to match `sync_replication_slots`. If that
+    /// setting is on, Postgres advances these copies, and requires the flag. If it is off, the agent advances
+    /// them, which Postgres refuses for a slot that has the flag.
     private func assignFailoverCopies() throws {
         let files = SlotFiles(instance: instance)
         var record = try SlotRecord.read(instance)
@@ -109,7 +117,8 @@ struct SlotLoading {
         }
     }
 
-    /// A former primary's slots are no longer advanced by consumers, so they become slot copies.
+    /// Records the logical slots of a former primary as slot copies. Their consumers now use the new primary,
+    /// so the agent has to advance these slots like any other copy.
     func adoptOwnSlots() throws {
         var record = try SlotRecord.read(instance)
         for slot in try SlotFiles(instance: instance).present() where slot.isLogical {

@@ -1,18 +1,22 @@
 internal import Platform
 internal import Supervision
 
-/// Preserves the positions of logical slots when a primary stops (docs/internals/slots.md).
+/// Preserves the confirmed positions of logical slots when a primary stops, so that their consumers do not
+/// receive changes a second time (docs/internals/slots.md).
 struct SlotPositions {
     let context: OperationContext
 
     private var instance: PostgresInstance { context.instance }
 
-    /// The timeout of each query before a stop, when clients are waiting already.
+    /// The timeout for each query that runs before the stop. It is short because clients are already waiting
+    /// at that point.
     private static let stopTimeout = Duration.seconds(2)
 
-    /// Runs `stop` so that each logical slot stays at the last position that its consumer confirmed.
+    /// Stops Postgres by calling `stop`, and makes sure that each logical slot on disk has the last position
+    /// that its consumer confirmed.
     ///
-    /// - Returns: the slots as a primary left them; nil for a standby, and when Postgres did not tell.
+    /// - Returns: The final state of the primary's slots. The result is nil if Postgres was a standby or was
+    ///   not running, or if the slots could not be read.
     func keepingSlotPositions(_ stop: () throws -> Void) throws -> SlotReport? {
         var last: SlotReport?
         do { last = try slotsBeforeStop() } catch {
@@ -33,7 +37,8 @@ struct SlotPositions {
         else {
             return nil
         }
-        // No session is needed to tell that there are none, and no era is in force any more.
+        // The files show that there are no logical slots, so no session is needed. The report's `era`
+        // normally identifies the primary's current run. That run is ending, so a fixed word is used instead.
         guard try SlotFiles(instance: instance).present().contains(where: \.isLogical) else {
             return SlotReport(era: "stopped")
         }
@@ -41,8 +46,9 @@ struct SlotPositions {
         let report = try SlotInventory(context: context).primarySlots(
             session, until: .after(Self.stopTimeout))
         guard !session.version.has(.slotPositionsSavedAtShutdown) else { return report }
-        // A consumer confirms more while Postgres stops. These versions save that only when it passes a
-        // record of running transactions, so one must follow the last commit.
+        // A consumer keeps confirming changes while Postgres shuts down. Before Postgres 17, its position is
+        // saved only when it passes a running-transactions WAL record. The checkpoint writes such a record
+        // after the last commit.
         do throws(PostgresError) {
             let active = "select 1 from pg_replication_slots where slot_type = 'logical' and active limit 1"
             if try session.query(active, until: .after(Self.stopTimeout)).value != nil {
@@ -57,7 +63,8 @@ struct SlotPositions {
         return report
     }
 
-    /// Takes the later of the two positions, in memory before the stop and on disk after it, and saves it.
+    /// Gives each slot the later of two confirmed positions: the one that was queried before the stop, and
+    /// the one in the slot's state file after the stop. The state file is rewritten if it is behind.
     private func slotsAfterStop(_ before: SlotReport) throws -> SlotReport {
         let files = SlotFiles(instance: instance)
         let saved = Dictionary(try files.present().map { ($0.name, $0) }) { first, _ in first }

@@ -1,18 +1,24 @@
 internal import Platform
 internal import Supervision
 
-/// Makes the slot copies fit for consumers at a promotion (docs/internals/slots.md).
+/// Prepares a standby's copies of the primary's logical slots for use by consumers when the standby is
+/// promoted (docs/internals/slots.md).
 struct SlotPromotion {
     let context: OperationContext
 
-    /// The timeout for advancing all slot copies, before a promotion and again after it.
+    /// The timeout for advancing all slot copies. It applies once before the promotion and once after it.
     private static let catchUpTimeout = Duration.seconds(5)
 
-    /// Drops the copies that are unproven or whose slot the last primary no longer had, and advances the rest
-    /// to its positions. A missing slot is noticed; one that decodes with incomplete catalogs may not be.
+    /// Drops the slot copies that must not be used, and advances the others to the positions in `list`, the
+    /// previous primary's last list of slots.
     ///
-    /// Runs before the promotion, while no consumer can connect, and after it, for synced slots and for WAL
-    /// that was not replayed yet. The promotion goes on whatever fails here.
+    /// A copy is dropped if the previous primary no longer had the slot, or if vacuum may have removed
+    /// catalog rows that the copy needs. A consumer notices a missing slot, but might not notice that changes
+    /// are decoded with incomplete catalogs.
+    ///
+    /// This function runs twice. The first run is before the promotion, while no consumer can connect. The
+    /// second is after the promotion, for the slots that Postgres synced and for WAL that had not been
+    /// replayed yet. An error is only reported, and does not stop the promotion.
     func settleSlotCopies(_ session: Connection, _ list: SlotList?) {
         do {
             let isPromoted = !Files.exists(context.instance.standbySignal)
@@ -50,7 +56,8 @@ struct SlotPromotion {
 
     private func catchUp(_ steps: [SlotCare.Advance], _ session: Connection) throws {
         let end = try session.query("select pg_last_wal_replay_lsn()", until: context.deadline).value ?? "0/0"
-        // A consumer that has passed the end of the old timeline is left alone.
+        // Skip any slot whose consumer has already confirmed a position at or beyond the end of the old
+        // timeline.
         let behind = try session.query(
             "select slot_name from pg_replication_slots where confirmed_flush_lsn < $1::pg_lsn", [end],
             until: context.deadline
@@ -62,8 +69,10 @@ struct SlotPromotion {
         }
     }
 
-    /// On a primary, advancing a failover slot waits for `synchronized_standby_slots`, and no standby follows
-    /// yet. The primary's first round sets it again.
+    /// Saves the list of slot copies, and clears `synchronized_standby_slots` if failover slots must be
+    /// advanced after the promotion. On a primary, advancing a failover slot waits for the standbys in that
+    /// setting, and no standby is following yet. The new primary's first slot maintenance restores the
+    /// setting.
     private func prepareCatchUp(after list: SlotList?, _ session: Connection) throws {
         let copies = try SlotInventory(context: context).standbySlots(session).filter { $0.copy != nil }
         var record = try SlotRecord.read(context.instance)

@@ -1,7 +1,8 @@
 internal import Platform
 internal import Supervision
 
-/// Adapts the user's settings about slots to the role of this member (docs/internals/slots.md).
+/// Adapts the user's slot-related Postgres settings, such as `synchronized_standby_slots`, to whether this
+/// member is the primary or a standby (docs/internals/slots.md).
 struct SlotSettings {
     let context: OperationContext
 
@@ -11,21 +12,25 @@ struct SlotSettings {
     private static let idleTimeout = "idle_replication_slot_timeout"
     private static let synchronization = "sync_replication_slots"
     private static let feedback = "hot_standby_feedback"
-    /// The time for the walreceiver to read its settings and tell the primary. Nothing here shows that it
-    /// has; if it has not, the rules ask again.
+    /// The time for which `hot_standby_feedback` stays off, so that the walreceiver can reload its settings
+    /// and inform the primary. The standby can't see whether that has happened. If it has not, the agent
+    /// requests another attempt later.
     private static let feedbackGap = Duration.milliseconds(500)
 
-    /// A failure is reported once, and does not keep the round from the slots themselves.
+    /// Brings the slot-related settings in line with this member's role. A failure is reported once and is
+    /// not thrown, so that the slots themselves are still maintained.
     ///
-    /// - Parameter standbys: those that stream from this primary; nil on a standby.
+    /// - Parameter standbys: The standbys that stream from this primary; nil if this member is a standby.
     func maintainSlotSettings(_ session: Connection, standbys: [SlotCare.Standby]?, isDemoted: Bool) {
         var failure: String?
         do {
             let hasCopies = try standbys == nil && !SlotRecord.read(instance).copies.isEmpty
             let overrides = SettingOverrides(instance: instance, session: session, deadline: context.deadline)
-            // The agent may have ended during a renewal.
+            // Restore `hot_standby_feedback`, in case the agent exited while `renewFeedback` had it turned
+            // off.
             try overrides.restore(Self.feedback)
-            // A copy is idle whenever its consumer has nothing new to confirm.
+            // Disable the idle timeout while there are slot copies. A copy looks idle whenever the consumer
+            // on the primary has nothing new to confirm, and Postgres would then invalidate the copy.
             try overrides.adapt(Self.idleTimeout, off: "0") { hasCopies ? "0" : $0 }
             try overrides.adapt(Self.synchronization, off: "off") { isDemoted ? "off" : $0 }
             let change = try overrides.adapt(Self.standbySlots, off: "") { requested in
@@ -45,7 +50,8 @@ struct SlotSettings {
         context.note(failure, ifNewAbout: "slot settings")
     }
 
-    /// Turns the feedback off and on again, which makes the primary forget this standby's `catalog_xmin`.
+    /// Turns `hot_standby_feedback` off and on again, which makes the primary forget this standby's
+    /// `catalog_xmin`. The primary then accepts an older `catalog_xmin`, which a new slot copy may need.
     func renewFeedback(_ session: Connection) throws {
         let overrides = SettingOverrides(instance: instance, session: session, deadline: context.deadline)
         try overrides.adapt(Self.feedback, off: "off") { _ in "off" }
@@ -53,17 +59,21 @@ struct SlotSettings {
         try overrides.restore(Self.feedback)
     }
 
-    /// Clears `synchronized_standby_slots` until the next round.
+    /// Clears `synchronized_standby_slots`. The next call of `maintainSlotSettings` restores the setting.
     func suspendStandbySlots(_ session: Connection) throws {
         try SettingOverrides(instance: instance, session: session, deadline: context.deadline)
             .adapt(Self.standbySlots, off: "") { _ in "" }
     }
 
-    /// The value of `synchronized_standby_slots` that does here what `requested` is meant to do.
+    /// Returns the value of `synchronized_standby_slots` to use on this member in place of the user's value
+    /// `requested`.
     ///
-    /// A slot that does not exist, or whose member is unreachable, would block consumers. A member keeps no
-    /// slot for itself: a list that names it was written for another primary, and stands for all that may
-    /// lead.
+    /// Slots that do not exist here are removed from the list, and on a primary so are the slots of members
+    /// that are not streaming. Such slots would block logical replication.
+    ///
+    /// A member keeps no slot for itself. So a list that names a member's slot that is missing here was
+    /// probably written for another primary. The slots of all standbys that may become the primary are then
+    /// added.
     static func awaited(_ requested: String, present: [String], standbys: [SlotCare.Standby]?) -> String {
         let named = requested.lowercased().split { $0 == "," || $0 == "\"" || $0.isWhitespace }.map(
             String.init)

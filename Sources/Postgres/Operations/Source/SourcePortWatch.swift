@@ -4,40 +4,53 @@ internal import Platform
 internal import Supervision
 internal import Synchronization
 
-/// Notices a primary of the source that starts again, even if it stops before the next look
+/// Monitors the primary of the *source*, the external cluster from which this standby cluster replicates. It
+/// detects that this primary has started again, even if it stops again before the next periodic probe. After
+/// such a restart the source may have writes that a promotion of this cluster would lose
 /// (docs/internals/standby-clusters.md: Promotion).
 ///
-/// A thread logs in at the primary, waits for the end of the local WAL receiver, and then keeps trying the
-/// primary's port. It runs for as long as the leader looks at the source.
+/// A thread logs in to the source's primary, waits until the local WAL receiver exits, and then polls the
+/// primary's port. The thread runs for as long as this member, as the leader, keeps probing the source. A
+/// *lapse* is any event after which a restart can no longer be ruled out.
 final class SourcePortWatch: Sendable {
     private static let interval = Duration.milliseconds(20)
-    /// A longer time without knowledge of the port is a lapse.
+    /// The longest time for which the state of the source's primary may be unknown. After a longer gap, a
+    /// restart can no longer be ruled out.
     private static let longestGap = Duration.seconds(1)
-    /// One lost packet makes no such gap.
+    /// The timeout for one TCP connection attempt. It is less than half of `longestGap`, so that one lost
+    /// packet does not interrupt the monitoring.
     private static let connectTimeout = Duration.milliseconds(450)
     private static let answerTimeout = Duration.seconds(3)
-    /// The login takes a walsender of the source, so it stands in for the stream only this long.
+    /// The time for which the monitor's own session shows that the source's primary is running, before the
+    /// WAL receiver must take over that task. The time is limited because the session occupies a walsender on
+    /// the source.
     private static let longestLogin = Duration.seconds(5)
+    /// The time for which the thread keeps running after the last call of `renewed`.
     private static let retention = Duration.seconds(20)
-    /// By data directory.
+    /// All monitors in this process, keyed by the path of the local data directory.
     private static let all = Mutex<[String: SourcePortWatch]>([:])
 
     private struct State {
         var plan: SourceSurvey?
-        /// Nil while no thread runs.
+        /// The deadline at which the monitoring thread exits unless it is renewed; nil while no thread is
+        /// running.
         var wantedUntil: Deadline?
         var port = SourceView.Port()
         var host: SourceLogin.Host?
-        /// The thread is to log in at `host`, also without a stream from there.
+        /// Whether the thread must log in to `host` next, even if the local WAL receiver is not streaming
+        /// from that host.
         var isLoginDue = false
+        /// The deadline by which the state of the source's primary must be confirmed again.
         var knownUntil = Deadline.zero
     }
 
     private typealias Stream = (receiver: ProcessHandle, upstream: Upstream)
 
+    /// The result of one connection attempt to the port of the source's primary.
     private enum Answer {
         case refused
-        /// A postmaster has the port, and lets no client in.
+        /// A postmaster is listening on the port but admits no clients, for example because it is shutting
+        /// down.
         case closing
         case open
         case silent
@@ -48,7 +61,8 @@ final class SourcePortWatch: Sendable {
 
     private init(_ instance: PostgresInstance) { self.instance = instance }
 
-    /// Starts the instance's watch, or keeps it running.
+    /// Returns the monitor for the given Postgres instance. It starts the monitor's thread if necessary, and
+    /// keeps the thread running for another `retention`.
     static func renewed(for plan: SourceSurvey, _ instance: PostgresInstance) throws -> SourcePortWatch {
         let watch = all.withLock { all in
             let watch = all[instance.dataDirectory] ?? SourcePortWatch(instance)
@@ -62,7 +76,10 @@ final class SourcePortWatch: Sendable {
         return watch
     }
 
-    /// - Parameter primary: the host that a look has just found to be the primary.
+    /// Returns the monitor's current findings.
+    ///
+    /// - Parameter primary: The host that the periodic probe has just found to be the source's primary; nil
+    ///   if it found no primary.
     func report(primary: SourceLogin.Host?) -> SourceView.Port {
         state.withLock { state in
             guard let primary, primary != state.host else { return }
@@ -88,7 +105,8 @@ final class SourcePortWatch: Sendable {
 
     // MARK: the thread
 
-    /// Nil ends the thread.
+    /// Returns the parameters of the latest probe, or nil if the monitor was not renewed in time and the
+    /// thread must exit.
     private func nextPlan() -> SourceSurvey? {
         state.withLock { state in
             if state.wantedUntil?.isPast != false { (state.wantedUntil, state.plan) = (nil, nil) }
@@ -106,7 +124,8 @@ final class SourcePortWatch: Sendable {
 
     private func run() {
         var local: Connection?
-        // The WAL receiver that is known to stream from a standby.
+        // The PID of a WAL receiver that is known to stream from a standby of the source, and not from its
+        // primary. That stream is not checked again.
         var cascaded: Int32?
         while let plan = nextPlan() {
             do {
@@ -141,9 +160,11 @@ final class SourcePortWatch: Sendable {
         return try ProcessHandle(entry).map { ($0, upstream) }
     }
 
-    /// Returns at the next lapse.
+    /// Logs in to the host `upstream` and monitors it. This function returns as soon as a restart of that
+    /// host's Postgres can no longer be ruled out.
     ///
-    /// - Returns: whether the host was a primary of this cluster's system.
+    /// - Returns: Whether the host was a primary with this cluster's system identifier. If it was not,
+    ///   nothing was monitored.
     private func watch(_ upstream: Upstream, _ plan: SourceSurvey, _ local: Connection) throws -> Bool {
         guard let (address, receiver) = try logIn(at: upstream, plan, local) else { return false }
         while isUnbroken, receiver?.waitUntilGone(until: .after(Self.interval * 5)) == false {
@@ -168,9 +189,12 @@ final class SourcePortWatch: Sendable {
         return true
     }
 
-    /// Notes where the primary is, and stays logged in for a while, since a new stream may end at once.
+    /// Logs in to the source's primary, and records its WAL position. The session stays open for
+    /// `longestLogin`, because a replication stream that has only just started may end again immediately.
     ///
-    /// - Returns: nil if it is no primary of this system, and no receiver if the login has ended first.
+    /// - Returns: The primary's address, and the local WAL receiver that streams from it. The receiver is nil
+    ///   if the session or the monitoring ended before a stream was found. The whole result is nil if the
+    ///   host is not a primary with this cluster's system identifier.
     private func logIn(at upstream: Upstream, _ plan: SourceSurvey, _ local: Connection) throws
         -> (address: SocketAddress, receiver: ProcessHandle?)?
     {
@@ -201,7 +225,8 @@ final class SourcePortWatch: Sendable {
         return (address, nil)
     }
 
-    /// Sends a startup packet and no password, as `pg_isready` does.
+    /// Checks whether a Postgres server at `address` accepts connections. Like `pg_isready`, it sends a
+    /// startup packet but no password.
     private func knock(at address: SocketAddress, as role: String) throws(SystemError) -> Answer {
         do throws(SystemError) {
             let fd = try Sockets.connect(to: address)
@@ -218,7 +243,9 @@ final class SourcePortWatch: Sendable {
         }
     }
 
-    /// A postmaster that exits leaves its last connections waiting, and then resets them.
+    /// Waits for the server's reply to the startup packet, and classifies the reply. A delay is not yet a
+    /// sign of a running server, because an exiting postmaster leaves its last connections unanswered and
+    /// then resets them.
     private func answer(on fd: Int32) throws(SystemError) -> Answer {
         let deadline = Deadline.after(Self.answerTimeout)
         while !isReady(fd, for: POLLIN, within: Self.interval) {

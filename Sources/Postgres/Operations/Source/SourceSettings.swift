@@ -1,17 +1,21 @@
 internal import Platform
 internal import Supervision
 
-/// Gives the base backup of a standby cluster's source a configuration of its own. The source's may lie in
-/// /etc, and names that machine's files and its manager's commands.
+/// Replaces the Postgres configuration in a base backup that was taken from a standby cluster's *source*, the
+/// external server from which the cluster replicates. The source's own configuration can't be used. It may be
+/// in /etc and so be missing from the backup, and it refers to files on the source's machine and to commands
+/// of the source's HA manager.
 struct SourceSettings {
     let source: Upstream
     let context: OperationContext
 
-    /// Marks the data, which may lack the agent's role.
+    /// The name of an empty file that marks a data directory as cloned from a source. Such data may lack the
+    /// agent's role, so the agent may have to log in as another superuser.
     static let marker = "matriarch.source"
     private static let asideSuffix = ".source"
 
-    /// What decides how statements behave, and what the WAL requires.
+    /// The settings whose values are copied from the source. They affect how SQL statements behave, or a
+    /// standby needs them in order to replay the source's WAL.
     private static let taken = [
         "timezone", "datestyle", "intervalstyle", "lc_monetary", "lc_numeric", "lc_time", "search_path",
         "default_text_search_config", "default_transaction_isolation", "standard_conforming_strings",

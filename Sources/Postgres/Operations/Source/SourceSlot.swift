@@ -1,16 +1,19 @@
 internal import Platform
 internal import Supervision
 
-/// Keeps a standby cluster's slot on the host of the source that it needs, and on no other
-/// (docs/internals/standby-clusters.md: The slot).
+/// Maintains a standby cluster's replication slot on its *source*, the external cluster from which it
+/// replicates. The slot is created on the source host that this cluster needs to stream from, and is dropped
+/// on the source's other standbys (docs/internals/standby-clusters.md: The slot).
 struct SourceSlot {
     typealias Answer = SurveySource.Answer
 
     let instance: PostgresInstance
-    /// Nil unless the local Postgres is a standby.
+    /// The state of the local Postgres; nil unless it is running as a standby.
     let local: PostgresReport?
+    /// The preferred host to stream from: the source's primary or, if there is none, the standby with the
+    /// most WAL.
     let best: Answer
-    /// The source's other standbys, the one with the most WAL first.
+    /// The source's standbys other than `best`, ordered so that the standby with the most WAL comes first.
     let others: [Answer]
 
     private static let (exists, isMissing, isActive, isInvalid) = ("42710", "42704", "55006", "55000")
@@ -36,7 +39,9 @@ struct SourceSlot {
         local?.streaming == true && local?.streamingFrom == "\(host.upstream.address):\(host.upstream.port)"
     }
 
-    /// A standby that lacks the WAL too must not be given a slot.
+    /// Returns whether a standby of the source can stream the WAL that this member needs, and if so creates
+    /// the slot on that standby. Streaming is tested first, so that no slot is left on a standby that lacks
+    /// the WAL.
     private func serves(_ host: Answer, _ view: inout SourceView) -> Bool {
         guard let own = local?.position else { return false }
         do throws(PostgresError) {
@@ -46,18 +51,21 @@ struct SourceSlot {
         } catch { return false }
     }
 
-    /// Makes the slot, which a new primary lacks and a manager may have dropped, and tries to stream.
+    /// Creates the slot on `host` if it is missing, and tests whether the host can stream the WAL that this
+    /// member needs. The slot is missing after a failover of the source, or if the source's HA manager has
+    /// dropped it. A slot that Postgres has invalidated is recreated.
     private func prepare(_ host: Answer, _ view: inout SourceView) throws(PostgresError) {
         view.hostsWithoutSlot.removeAll { $0 == host.server.host }
         let isNew = try make(on: host.session)
         guard let local, let own = local.position, local.gate == .open, !local.hasBacklog else { return }
-        // With nothing to send the trial would take its whole time, for which a promotion may wait.
+        // Skip the test if the host has no newer WAL to send. The test would then run until its timeout,
+        // which could delay a promotion.
         guard own != host.server.position else { return }
         let slot = !isNew && host.session.version.has(.invalidSlotsStayInvalid) ? name : nil
         do throws(PostgresError) {
             try host.session.tryStreaming(from: own, slot: slot, until: .after(.milliseconds(500)))
         } catch {
-            // The local WAL receiver has just come to use the slot.
+            // The slot is in use because the local WAL receiver has just connected, so streaming works.
             if error.state?.code == Self.isActive { return }
             guard slot != nil, error.state?.code == Self.isInvalid else { throw error }
             let session = try SurveySource.ask(host.upstream, from: instance).session
@@ -69,7 +77,9 @@ struct SourceSlot {
         }
     }
 
-    /// - Returns: false if it was there.
+    /// Creates the slot on the server to which `session` is connected.
+    ///
+    /// - Returns: False if the slot already existed.
     private func make(on session: Connection) throws(PostgresError) -> Bool {
         do {
             _ = try session.command("CREATE_REPLICATION_SLOT \(name) PHYSICAL RESERVE_WAL", until: deadline)
@@ -80,11 +90,13 @@ struct SourceSlot {
         }
     }
 
-    /// A slot that is left behind holds WAL there, and by feedback the vacuum of the source's primary.
+    /// Drops this cluster's slot on a standby of the source. An unused slot would retain WAL on that standby.
+    /// Through `hot_standby_feedback` it would also hold back vacuum on the source's primary.
     private func drop(at host: Answer, _ view: inout SourceView) {
         guard !view.hostsWithoutSlot.contains(host.server.host) else { return }
         do throws(PostgresError) {
-            // Asking first keeps an error out of that server's log.
+            // Check first whether the slot exists, because dropping a missing slot would put an error into
+            // that server's log.
             var isThere = true
             if host.session.version.has(.readReplicationSlot) {
                 isThere =

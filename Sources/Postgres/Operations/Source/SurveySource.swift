@@ -3,7 +3,9 @@ internal import Platform
 internal import Supervision
 internal import Synchronization
 
-/// Looks at the source of a standby cluster by the replication protocol (docs/internals/standby-clusters.md).
+/// Probes the hosts of a standby cluster's *source*, the external cluster from which it replicates, over the
+/// replication protocol. The result says which host is the primary, how far its WAL goes, and whether this
+/// member can stream from it (docs/internals/standby-clusters.md).
 struct SurveySource {
     let plan: SourceSurvey
     let context: OperationContext
@@ -49,7 +51,8 @@ struct SurveySource {
             return view
         }
         if plan.systemIdentifier == nil { compareLibraries(with: upstream, &view) }
-        // Only a partner on the same timeline can be this cluster's own primary.
+        // A check for a split brain (`.partner`) compares WAL only to see whether the host is this cluster's
+        // own primary under another name. That requires the same timeline.
         if let own = plan.own, plan.purpose != .partner || own.timeline == server.position.timeline {
             do {
                 view.comparison = try CompareWAL(own: own, context: context).run(
@@ -69,7 +72,9 @@ struct SurveySource {
         return view
     }
 
-    /// The limits that this standby was started with for its WAL, and that its files lack.
+    /// Returns the settings, such as `max_connections`, that the agent raised at this standby's start because
+    /// the source's WAL requires higher values than the configuration files have. Each entry has the required
+    /// value.
     private func raisedLimits() throws -> [PostgresSetting] {
         let names = StartSettings.defaultSizes(of: instance.version).keys.filter {
             $0 != "max_replication_slots"
@@ -89,8 +94,9 @@ struct SurveySource {
         }
     }
 
-    /// Finds the hosts that run a primary, and a standby if there is none. All are asked at once, because
-    /// a start of the cluster waits for the answer, and the machines of a lost site do not answer.
+    /// Returns the hosts that run a primary or, if there are none, at most one host that runs a standby. All
+    /// hosts are queried in parallel, because the start of the cluster waits for the result and the hosts of
+    /// a lost site never answer.
     private func primaries(_ view: inout SourceView) throws -> [Upstream] {
         let found = Mutex<[(upstream: Upstream, answer: Result<Bool, PostgresError>)]>([])
         var threads: [Thread] = []
@@ -116,8 +122,9 @@ struct SurveySource {
         return writing.isEmpty ? Array(others.prefix(1)) : writing
     }
 
-    /// The best comes last: of two primaries the one on the later timeline, and any of this system before
-    /// another.
+    /// Queries each host, and returns the answers sorted so that the best host comes last. A server with this
+    /// cluster's system identifier ranks above any other. After that, a primary ranks above a standby, then
+    /// the later timeline wins, and then the higher LSN.
     private func askHosts(_ hosts: [Upstream], _ view: inout SourceView) -> [Answer] {
         var answers: [Answer] = []
         for upstream in hosts {
@@ -142,13 +149,15 @@ struct SurveySource {
         return answers.reversed().sorted { rank($0.server) < rank($1.server) }
     }
 
-    /// A server that stops breaks connections off, which says nothing yet. So it is asked again.
+    /// Queries one host, and returns nil if no Postgres is listening there. A broken connection is retried,
+    /// because a server that is shutting down breaks connections, and that does not show yet whether the
+    /// server is down.
     private static func askIfListening(_ upstream: Upstream, from instance: PostgresInstance, tries: Int = 3)
         throws(PostgresError) -> Answer?
     {
         let isQuickUntil = Deadline.after(.seconds(1))
         do { return try Self.ask(upstream, from: instance) } catch {
-            // A refused connection proves that no Postgres listens there.
+            // A refused TCP connection is taken as proof that no Postgres is listening on that host.
             if error.kind == .unreachable, error.message.contains("Connection refused") { return nil }
             let isBrokenOff = [.unreachable, .lost, .server(SQLState("57P01"))].contains(error.kind)
             guard isBrokenOff, tries > 1 else { throw error }
@@ -174,14 +183,19 @@ struct SurveySource {
         return (upstream, session, server)
     }
 
-    /// The end of the local WAL, if a shutdown checkpoint ends there.
+    /// Checks whether the last record in this standby's WAL is a shutdown checkpoint.
+    ///
+    /// - Returns: The end of the local WAL and the time of that checkpoint; nil if the last record is of
+    ///   another kind, or if the local Postgres is not a standby.
     private func shutdown() throws -> (end: Position, time: String)? {
         guard let report = context.statusQuery.look(), report.state == .standby, let end = report.position
         else {
             return nil
         }
         let size = try ControlData.read(instance).segmentBytes
-        // That record has less than 200 bytes. A segment that was switched ends with no record.
+        // A checkpoint record has less than 200 bytes, so the last 256 bytes of WAL are enough to read. The
+        // first attempt stays within the last segment, because the previous segment has no records at its end
+        // if it was switched early.
         let (near, segment) = (end.lsn.bytes - 256, (end.lsn.bytes - 1) / size * size)
         for start in Set([max(near, segment), near]).sorted(by: >) {
             let names = [LSN(start), LSN(segment)].map {
@@ -203,8 +217,11 @@ struct SurveySource {
         return nil
     }
 
-    /// `pg_waldump` leaves the time out. It begins 24 bytes before the end of the record (`CheckPoint` in
-    /// pg_control.h), and a page's header may lie within it.
+    /// Reads the time from a checkpoint record in the WAL files, because `pg_waldump` does not print it. The
+    /// result is in ISO 8601 format and in UTC.
+    ///
+    /// The field begins 24 bytes before the end of the record (`CheckPoint` in pg_control.h). It is read byte
+    /// by byte, because a WAL page header may lie within the record.
     private func time(ofCheckpointAt record: LSN, length: UInt64, on timeline: Timeline, _ pages: WALPages)
         throws -> String
     {
@@ -221,12 +238,15 @@ struct SurveySource {
         do throws(PostgresError) {
             view.mismatch = try Self.mismatch(by: try upstream.session(from: instance, until: deadline))
         } catch {
-            // Where the role may only replicate, the copy tells later.
+            // The source's role may be allowed only replication connections, so a permanent error is ignored.
+            // The library versions are then compared later, on the cloned data.
             if error.isTransient { view.failure = "\(error)" }
         }
     }
 
-    /// PostgreSQL 14 records the version for collations only.
+    /// Returns an error message if a database's collation version differs from the version of this machine's
+    /// glibc; otherwise nil. PostgreSQL 14 records no version for databases, so there the version of the
+    /// matching collation is used.
     private static func mismatch(by session: Connection) throws(PostgresError) -> String? {
         let question = """
             select d.datname, coalesce(to_jsonb(d) ->> 'datcollversion', c.collversion) from pg_database d
