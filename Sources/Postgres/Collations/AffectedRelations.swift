@@ -1,14 +1,15 @@
 internal import Platform
 
-/// The indexes and partitioned tables that a difference of collations affects, as messages name them.
+/// The indexes and partitioned tables that may give wrong results because a collation has changed, or differs
+/// between members. This type formats their names for messages to the operator.
 struct AffectedRelations {
     private static let mostNames = 10
     private static let mostDatabases = 3
 
-    /// Sorted by database. Each relation stands once.
+    /// The affected relations of each database, sorted by database name. No relation is listed twice.
     private let all: [(database: String, relations: [CollationCatalog.Relation])]
 
-    /// Nil when no relation is affected.
+    /// Returns nil when no database has an affected relation.
     init?(_ byDatabase: [String: [CollationCatalog.Relation]]) {
         all = byDatabase.filter { !$0.value.isEmpty }.sorted { $0.key < $1.key }.map { database, relations in
             var seen: Set<String> = []
@@ -17,7 +18,8 @@ struct AffectedRelations {
         if all.isEmpty { return nil }
     }
 
-    /// The first names, and how many more there are.
+    /// A short text that lists the first few relations of the first few databases, and says how many were
+    /// left out.
     var summary: String {
         let lists = all.prefix(Self.mostDatabases).map { database, relations in
             let more = relations.count - Self.mostNames
@@ -28,12 +30,13 @@ struct AffectedRelations {
         return lists.joined(separator: "; ") + (more > 0 ? "; and in \(more) more databases" : "")
     }
 
-    /// A line for each relation.
+    /// The complete list, with one line of the form `database: relation` for each relation.
     var list: String {
         all.flatMap { database, relations in relations.map { "\(database): \($0.name)\n" } }.joined()
     }
 
-    /// How to rebuild the indexes of the first database. Only the last statements can block their tables.
+    /// Instructions for the operator, with the `REINDEX` statements for the first affected database. The
+    /// indexes of exclusion constraints come last, because only their rebuild blocks the table.
     var rebuilding: String {
         let (database, indexes) = all[0]
         let (plain, exclusions) = (indexes.filter { !$0.isExclusion }, indexes.filter(\.isExclusion))

@@ -1,34 +1,41 @@
 internal import Platform
 
-/// Finds out which indexes of one database rely on which collations (docs/internals/differences.md).
+/// Queries the system catalogs of one database to find out which indexes rely on which collations
+/// (docs/internals/differences.md).
+///
+/// An index relies on one or more *aspects* of a collation: its sort order, its case conversion, or the way
+/// it splits text into words or trigrams (`CollationUse.Aspect`).
 struct CollationCatalog {
     /// An index, or a partitioned table, that relies on a collation.
     struct Relation: Hashable {
-        /// The quoted name with its schema.
+        /// The relation's quoted, schema-qualified name.
         let name: String
-        /// The index belongs to an exclusion constraint, so it can't be rebuilt concurrently.
+        /// Whether the relation is the index of an exclusion constraint. Postgres can't rebuild such an index
+        /// concurrently.
         let isExclusion: Bool
-        /// The `CollationUse.key` of the collation.
+        /// The identifier (`CollationUse.key`) of the collation and the aspect that the relation relies on.
         let key: String
     }
 
     private let session: Connection
-    /// The time for one statement.
+    /// The timeout for each SQL statement.
     private let timeout: Duration
 
-    /// - Parameter session: a session in the database, whose encoding is changed.
+    /// Prepares to read the catalogs of the database that `session` is connected to. The session's client
+    /// encoding is set to UTF-8 where possible, so that relation names can be shown.
     init(_ session: Connection, timeout: Duration) throws(PostgresError) {
         (self.session, self.timeout) = (session, timeout)
         try session.readNamesAsUTF8(until: .after(timeout))
     }
 
-    /// Defines `dependency`, which has a row for each index, aspect and collation. A partition key counts
-    /// like an index. 100 is the OID of the database's default collation, and 16384 the first OID of users'
-    /// objects.
+    /// The common table expressions that define `dependency`, which has one row for each index, aspect and
+    /// collation that the index relies on. A partition key is treated like an index. In the SQL, 100 is the
+    /// OID of the database's default collation, and 16384 is the first OID of user-created objects.
     ///
-    /// PostgreSQL records the collations of an index's columns only. Those of its expressions and of its
-    /// predicate are read from their node trees, where each node begins with a brace. Those inside an array,
-    /// a range or a row are found by taking the column's type apart.
+    /// PostgreSQL records only the collations of an index's columns. The query reads the collations of index
+    /// expressions and predicates from their stored node trees, in which each node begins with a brace. It
+    /// finds the collations inside an array, range or composite type by following the column's type
+    /// recursively.
     private static let dependencies = #"""
         user_index as (
             select indexrelid as index, indcollation as colls, indclass as classes,
@@ -88,8 +95,11 @@ struct CollationCatalog {
         )
         """#
 
-    /// The columns of the two catalogs differ between major versions, so they are read as JSON. PostgreSQL 14
-    /// tells no version of a database's collation, but all collations of the C library have the same one.
+    /// A subquery that returns the provider, locale and versions of the collation `used.coll`.
+    ///
+    /// The columns of `pg_database` and `pg_collation` differ between major versions, so the rows are read as
+    /// JSON. PostgreSQL 14 reports no version for a database's default collation. The subquery then takes the
+    /// version of any other libc collation, because they all have the same version.
     private var collations: String {
         let databaseVersion =
             session.version.has(.databaseCollationVersions)
@@ -113,8 +123,11 @@ struct CollationCatalog {
             """
     }
 
-    /// The order of the database's own collation is listed even without an index, so that it is on record
-    /// before the first index is built. The locales `C` and `POSIX` are the same everywhere.
+    /// The query that lists the collations and aspects that this database uses.
+    ///
+    /// The sort order of the default collation is listed even if no index relies on it, so that its behaviour
+    /// is recorded before the first index is built. The locales `C` and `POSIX` are left out, because they
+    /// behave the same on every machine.
     private var usesQuestion: String {
         """
         with recursive \(Self.dependencies), used as (
@@ -142,7 +155,10 @@ struct CollationCatalog {
         """
     }
 
-    /// - Parameter digests: by key. A digest takes up to some tenths of a second, so each is computed once.
+    /// Returns each aspect of each collation that this database uses, with its behaviour on this machine.
+    ///
+    /// - Parameter digests: A cache of the hashes that describe the behaviour, by `CollationUse.key`.
+    ///   Computing a hash takes up to some tenths of a second, so each hash is computed only once.
     func uses(digests: inout [String: String]) throws(PostgresError) -> [CollationUse] {
         var uses: [CollationUse] = []
         for row in try rows(usesQuestion) {
@@ -163,7 +179,8 @@ struct CollationCatalog {
         return uses
     }
 
-    /// Works only on a primary, because it uses up one OID.
+    /// Returns the server's next OID and next transaction ID. This works only on a primary, because it
+    /// consumes one OID.
     static func now(by session: Connection, until deadline: Deadline) throws(PostgresError)
         -> CollationRecord.Moment
     {
@@ -181,7 +198,7 @@ struct CollationCatalog {
         try Self.now(by: session, until: .after(timeout))
     }
 
-    /// The indexes and partitioned tables that rely on these collations.
+    /// Returns the indexes and partitioned tables that rely on one of the collation aspects in `uses`.
     func relations(relyingOn uses: [CollationUse]) throws(PostgresError) -> [Relation] {
         try relations(
             uses.map { ($0, CollationRecord.Moment(oid: 0, xid: 0)) },
@@ -189,10 +206,11 @@ struct CollationCatalog {
                 + "'p')")
     }
 
-    /// The indexes that were built before their collations changed.
+    /// Returns the indexes that were built before the last change of their collation, according to `record`.
     ///
-    /// An index counts as rebuilt if its file number was given out since the change. The counter of OIDs
-    /// wraps around, so the transaction that wrote its row in `pg_class` must be later than the change too.
+    /// An index counts as rebuilt if its `relfilenode` was allocated after the change. The OID counter wraps
+    /// around, so that test alone could mistake an old index for a new one. The transaction that wrote the
+    /// index's row in `pg_class` must therefore be later than the change too.
     func staleIndexes(of uses: [CollationUse], by record: CollationRecord) throws(PostgresError) -> [Relation]
     {
         let changes = uses.compactMap { use in record.entries[use.key]?.changedAt.map { (use, $0) } }
@@ -226,7 +244,7 @@ struct CollationCatalog {
         }
     }
 
-    /// The OIDs of the indexes that are reported when the case of letters changes.
+    /// Returns the OIDs of the indexes that rely on a collation's conversion between upper and lower case.
     func indexesThatRelyOnCase() throws(PostgresError) -> [String] {
         let question = """
             with recursive \(Self.dependencies)

@@ -1,16 +1,18 @@
 internal import Glibc
 internal import Platform
 
-/// A file that says with which libraries this machine last passed the check `collations`.
+/// A file that records the library versions with which this machine last passed the readiness check
+/// `collations`. That check tests whether the machine's collations behave as the existing indexes require.
 ///
-/// The check needs a running Postgres, and rests during a failover. Without this file, a member that has just
-/// booted into a new operating system would look as good as any other until its first check.
+/// The check needs a running Postgres, and is paused during a failover. Without this file, a member that has
+/// just booted into a new operating system would look like a good failover candidate until its first check.
 struct CollationMemory {
     let instance: PostgresInstance
 
     private static let failed = "failed\n"
 
-    /// The function is looked up by name, because Swift's Glibc does not declare it.
+    /// The version of the C library. `gnu_get_libc_version` is looked up with `dlsym`, because Swift's Glibc
+    /// module does not declare it.
     private static let libcVersion: String = {
         typealias Version = @convention(c) () -> UnsafePointer<CChar>
         return dlsym(nil, "gnu_get_libc_version").map {
@@ -19,7 +21,9 @@ struct CollationMemory {
             ?? "unknown"
     }()
 
-    /// This text changes with the C library, its locales, and the server program, which determines the ICU.
+    /// A fingerprint of the software that implements collations on this machine. It changes when the C
+    /// library, the locale archive or the `postgres` binary changes. The binary is included because it
+    /// determines which ICU library is used.
     var libraries: String {
         let files = [instance.program("postgres"), "/usr/lib/locale/locale-archive"].map { path in
             Files.stamp(path).map { "\($0.inode)/\($0.seconds)" } ?? "-"
@@ -27,14 +31,19 @@ struct CollationMemory {
         return ([Self.libcVersion] + files).joined(separator: " ") + "\n"
     }
 
-    /// False on a machine that has never been checked: nothing is known against it. A file that can't
-    /// be read may record a failure, so it counts as outdated.
+    /// Whether the last collation check failed, or ran with other libraries than those installed now.
+    ///
+    /// The value is false if the file does not exist, because a machine that was never checked has no known
+    /// problem. The value is true if the file can't be read, because the file may record a failure.
     var isOutdated: Bool {
         guard let file = instance.collationFile, Files.exists(file) else { return false }
         return (try? Files.readText(file)) != libraries
     }
 
-    /// - Parameter libraries: those with which the check has passed; nil when it has failed.
+    /// Stores the result of a collation check in the file.
+    ///
+    /// - Parameter libraries: The fingerprint of the libraries with which the check passed, or nil if the
+    ///   check failed.
     func remember(passedWith libraries: String?) throws(SystemError) {
         let text = libraries ?? Self.failed
         guard let file = instance.collationFile, (try? Files.readText(file)) != text else { return }

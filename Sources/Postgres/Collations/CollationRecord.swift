@@ -1,45 +1,55 @@
 internal import FoundationEssentials
 internal import Platform
 
-/// How the collations behave with which the primary maintains the indexes, and when that behaviour last
-/// changed (docs/internals/differences.md). The record is stored in the data, so each member can compare its
-/// own collations with it even while no primary runs.
+/// Records how the primary's collations behave, and when that behaviour last changed
+/// (docs/internals/differences.md). An index is only valid under the collation behaviour that it was built
+/// with.
+///
+/// The record is stored inside Postgres and is replicated with the data. Each member can therefore compare
+/// its own collations with the record, even while no primary is running.
 struct CollationRecord: Codable, Equatable {
-    /// What one aspect of a collation does on one machine.
+    /// A fingerprint of how one aspect of a collation, such as its sort order, behaves on one machine.
     struct Behaviour: Codable, Equatable {
         /// The version that the collation's library reports; nil when it reports none.
         var version: String?
-        /// A hash of the results for a fixed sample of text.
+        /// A hash of the results that the collation gives for a fixed sample of text.
         var digest: String
 
-        /// A version counts too, because the sample can't show every change of the sort order.
+        /// Whether the two fingerprints describe the same behaviour. If both have a version, the versions
+        /// must be equal too, because the text sample can't reveal every change of the sort order.
         func matches(_ other: Behaviour) -> Bool {
             digest == other.digest && (version == nil || other.version == nil || version == other.version)
         }
     }
 
-    /// The next object ID and the next transaction ID at one moment. An index that is built later has a
-    /// later file number, and a later row in `pg_class`.
+    /// A point in time, expressed as the server's next OID and next transaction ID. An index that is built
+    /// after this point has a later `relfilenode`, and its row in `pg_class` has a later `xmin`.
     struct Moment: Codable, Equatable {
         var oid: UInt32
         var xid: UInt32
 
-        /// Both counters wrap around, so a moment that lies too far back would make every index look old.
+        /// Whether this moment is recent enough to tell old indexes from new ones. Both counters wrap around,
+        /// so a moment that lies too far before `now` would make every index look old.
         func isComparable(with now: Moment) -> Bool { max(now.oid &- oid, now.xid &- xid) < 1 << 30 }
     }
 
+    /// The recorded state of one aspect of one collation.
     struct Entry: Codable, Equatable {
         var behaviour: Behaviour
-        /// The indexes from before this moment must be rebuilt. Nil when none is left.
+        /// The moment at which the behaviour last changed. Indexes that were built earlier must be rebuilt.
+        /// The value is nil when no such index is left.
         var changedAt: Moment?
-        /// The outdated versions in PostgreSQL's catalogs for which a rebuild has already been asked.
+        /// The earlier versions of this collation for which a rebuild of the indexes has already been
+        /// requested. PostgreSQL's catalogs may still show such a version, and that must not count as another
+        /// change.
         var outdatedVersions: [String] = []
     }
 
-    /// The entries, by `CollationUse.key`.
+    /// One entry for each aspect of each collation in use, keyed by `CollationUse.key`.
     var entries: [String: Entry] = [:]
 
-    /// Says how a standby's collation differs from the one that the indexes need; nil when it does not.
+    /// Returns a phrase that says how a standby's collation differs from the collation that the indexes were
+    /// built with. Returns nil if there is no difference.
     func difference(of use: CollationUse) -> String? {
         let needed = entries[use.key]?.behaviour
         guard needed.map({ !$0.matches(use.behaviour) }) ?? (use.outdatedVersion != nil) else { return nil }
@@ -51,16 +61,18 @@ struct CollationRecord: Codable, Equatable {
         return "\(use.aspect.verb) differently on this member than on the primary"
     }
 
-    /// Records a collation of the primary.
+    /// Updates the record with the current behaviour of one of the primary's collations. If the behaviour has
+    /// changed, the entry also stores the moment of the change.
     ///
-    /// - Parameter now: called only if the collation has changed.
+    /// - Parameter now: Returns the current moment. It is called only if the collation has changed.
     mutating func observe<Failure>(_ use: CollationUse, now: () throws(Failure) -> Moment) throws(Failure) {
         var entry = entries[use.key] ?? Entry(behaviour: use.behaviour)
         var hasChanged = !entry.behaviour.matches(use.behaviour)
         if hasChanged, let former = entry.behaviour.version, !entry.outdatedVersions.contains(former) {
             entry.outdatedVersions.append(former)
         }
-        // The library was changed before any primary had recorded this collation.
+        // If the catalog shows an outdated version that the record does not list, the library was changed
+        // before any primary recorded this collation. That counts as a change too.
         if let outdated = use.outdatedVersion, !entry.outdatedVersions.contains(outdated) {
             entry.outdatedVersions.append(outdated)
             hasChanged = true
@@ -70,7 +82,8 @@ struct CollationRecord: Codable, Equatable {
         entries[use.key] = entry
     }
 
-    /// Drops what is no longer needed. The arguments must cover all databases.
+    /// Removes the entries whose keys are not in `used`, and clears `changedAt` in the entries whose keys are
+    /// not in `stale`. Both sets must cover all databases, or a pending rebuild could be forgotten.
     mutating func prune(used: Set<String>, withStaleIndexes stale: Set<String>) {
         entries = entries.filter { used.contains($0.key) }
         for key in entries.keys where !stale.contains(key) { entries[key]?.changedAt = nil }

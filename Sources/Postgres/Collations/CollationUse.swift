@@ -1,7 +1,9 @@
-/// One aspect of one collation that a database relies on, and how it behaves on this machine.
+/// One aspect of a collation that a database relies on, such as the sort order of `en_US.UTF-8`, together
+/// with its behaviour on this machine.
 struct CollationUse: Equatable {
-    /// What an index needs of a collation. The aspects change independently: a new C library sorts `C.UTF-8`
-    /// as before, but knows the case of more letters.
+    /// A part of a collation's behaviour that an index can rely on. The aspects change independently of each
+    /// other. For example, a newer C library sorts `C.UTF-8` as before, but converts the case of more
+    /// letters.
     enum Aspect: String {
         case order
         case letterCase = "case"
@@ -19,22 +21,25 @@ struct CollationUse: Equatable {
     }
 
     let aspect: Aspect
-    /// Identifies the aspect and the locale across databases, members and major versions.
+    /// A text that identifies the aspect and the locale. Unlike the OID, it is the same in all databases, on
+    /// all members and in all major versions.
     let key: String
     /// The collation's OID in its database.
     let oid: String
-    /// The locale and its provider, for messages.
+    /// The name of the locale and its provider, as shown in messages.
     let locale: String
     var behaviour: CollationRecord.Behaviour
-    /// The version in PostgreSQL's catalog, if it is not this machine's version.
+    /// The collation version that PostgreSQL's catalog has recorded, if it differs from the version of this
+    /// machine's library; otherwise nil.
     var outdatedVersion: String?
-    /// Whether an index or a partition key relies on it.
+    /// Whether an index or a partition key relies on this aspect of the collation.
     var isNeeded: Bool
 }
 
 extension CollationUse.Aspect {
-    /// The characters from which the samples are made. Every character of Unicode that has a case is below
-    /// U+20000, and `chr` gives only ASCII in other multibyte encodings.
+    /// A query for the characters from which the text samples are made. In UTF-8 it stops below U+20000,
+    /// because no later Unicode character has a case. In other multibyte encodings it stops at 127, because
+    /// `chr` returns only ASCII characters in those encodings.
     private static let characters = """
         select n, chr(n) as c
         from generate_series(1, case when getdatabaseencoding() = 'UTF8' then 131071
@@ -43,12 +48,15 @@ extension CollationUse.Aspect {
         where n not between 55296 and 57343
         """
 
-    /// The statement that hashes what this aspect does with a sample of text.
+    /// Returns a query that applies this aspect of a collation to a fixed sample of text, and hashes the
+    /// results.
     ///
-    /// The hashes are stored, and compared between releases. A change of a sample needs a new key, or every
-    /// index would seem to need a rebuild.
+    /// The hashes are stored, and later releases of Matriarch compare their own hashes with them. If you
+    /// change a sample, change the format of `CollationUse.key` too. Otherwise every index would seem to need
+    /// a rebuild.
     ///
-    /// - Parameter name: the quoted name of the collation, or for trigrams that of the function `show_trgm`.
+    /// - Parameter name: The quoted name of the collation. For `trigrams`, it is the quoted name of the
+    ///   function `show_trgm`.
     func digestQuestion(of name: String) -> String {
         func inPieces(_ function: String) -> String {
             """

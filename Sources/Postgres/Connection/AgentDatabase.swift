@@ -1,38 +1,42 @@
 package import Platform
 
-/// The database that the agent's sessions are in (docs/internals/postgres.md: The agent's sessions).
+/// Chooses the database that the agent connects to for its own sessions (docs/internals/postgres.md: The
+/// agent's sessions).
 ///
-/// It is `postgres`. Users may drop, rename or close that one: the agent then borrows any other database,
-/// until the primary has made `matriarch_agent`.
+/// The agent normally uses the database `postgres`, but users may drop it, rename it or disallow connections
+/// to it. The agent then *borrows* any other database for short sessions, until the primary has created the
+/// spare database `matriarch_agent`.
 package struct AgentDatabase {
     package static let usual = "postgres"
     static let spare = "matriarch_agent"
-    /// These are tried in this order where nothing else is known.
+    /// The databases to try, in this order, when the server's actual databases are not known.
     package static let wellKnown = [usual, spare, "template1"]
 
     let instance: PostgresInstance
 
-    /// This file keeps the database names that were last seen, since they cannot be queried without a
-    /// session.
+    /// The file that caches the names of the server's databases. The agent needs a name in order to connect,
+    /// so it can't query the names first.
     private var file: String { instance.runtimeDirectory + "/databases" }
 
-    /// The databases to try, the best first.
+    /// The names of the databases that the agent tries to connect to, in order of preference.
     var candidates: [String] {
         let seen = (try? Files.readText(file))?.split(separator: "\n").map(String.init) ?? []
-        // The spare one may be newer than the file.
+        // The spare database is always tried, because it may have been created after the file was written.
         let own = seen.isEmpty || seen.first == Self.usual ? [Self.usual, Self.spare] : [Self.spare]
         let first = own + seen.filter { !own.contains($0) }
         return first + Self.wellKnown.filter { !first.contains($0) }
     }
 
-    /// A connection limit would keep the replication role out.
+    /// The query for up to five databases that accept connections, in order of preference. Databases with a
+    /// connection limit come last, because the limit could lock the replication role out.
     private static let question = """
         select datname from pg_database where datallowconn and datconnlimit <> -2 and datname !~ '[\\n\\r]'
         order by datconnlimit <> -1, array_position('{\(wellKnown.joined(separator: ","))}', datname), oid
         limit 5
         """
 
-    /// Records which databases and superusers exist now. Only one thread may call this.
+    /// Queries the names of the databases and superusers, and caches them in files for later logins. Only one
+    /// thread may call this method.
     func remember(by session: Connection, until deadline: Deadline) throws {
         let names = try session.query(Self.question, until: deadline).firstColumn
         let text = names.map { $0 + "\n" }.joined()
@@ -40,17 +44,19 @@ package struct AgentDatabase {
         try SpareLogin(instance: instance).remember(by: session, until: deadline)
     }
 
-    /// Whether the session is in `postgres`, and that has a connection limit. A superuser gets in anyway,
-    /// and the remembered names may be older than the limit.
+    /// Whether `session` is connected to the database `postgres`, and that database has a connection limit.
+    /// The limit must be queried, because it does not stop a superuser from connecting, and it may have been
+    /// set after the database names were cached.
     static func isLimited(_ session: Connection, until deadline: Deadline) throws(PostgresError) -> Bool {
         guard session.database == usual else { return false }
         let limit = "select datconnlimit from pg_database where datname = current_database()"
         return try session.query(limit, until: deadline).value != "-1"
     }
 
-    /// Creates the spare database on a primary.
+    /// Creates the spare database `matriarch_agent` if it does not exist, so that the agent no longer has to
+    /// borrow another database. This works only on a primary.
     ///
-    /// - Returns: a session in the spare database.
+    /// - Returns: A new session in the spare database.
     func leave(_ borrowed: Connection) throws(PostgresError) -> Connection {
         let limit = Deadline.after(.seconds(60))
         let known = "select from pg_database where datname = $1"
@@ -62,7 +68,7 @@ package struct AgentDatabase {
                         + "connection limit. So the agent has created the database \(Self.spare) for its "
                         + "own sessions")
             } catch {
-                // Another thread was first.
+                // These two error codes mean that another thread has just created the database.
                 guard ["42P04", "23505"].contains(error.state?.code) else { throw error }
             }
         }
@@ -71,14 +77,17 @@ package struct AgentDatabase {
 }
 
 extension Connection {
-    /// Whether it is in a database that the agent only borrows. Nobody keeps such a session: it would keep
-    /// users from dropping or renaming that database, or from using it as a template.
+    /// Whether this session is in a database other than `postgres` and `matriarch_agent`. Callers must close
+    /// such a session soon. While it is open, users can't drop or rename the database, or use it as a
+    /// template.
     var isBorrowed: Bool { ![AgentDatabase.usual, AgentDatabase.spare].contains(database) }
 
-    /// Connects to the first of the databases that takes sessions.
+    /// Connects to the first database in `databases` that exists and accepts connections.
     ///
-    /// - Parameter passes: whether the next one is tried after this error, too.
-    /// - Throws: any other error; when none takes sessions, that of the first.
+    /// - Parameter passes: Returns true for any further SQLSTATE after which the next database should be
+    ///   tried.
+    /// - Throws: The first database's error, if no database accepts the connection. An error that is no
+    ///   reason to try the next database is thrown at once.
     package static func open(
         _ parameters: [String: String], inOneOf databases: [String], until deadline: Deadline,
         passes: (SQLState) -> Bool = { _ in false }
@@ -96,12 +105,14 @@ extension Connection {
 }
 
 extension PostgresInstance {
-    /// A session as the agent's own role, in whichever database takes it.
+    /// Opens a session as the agent's own role, in the first database that accepts the connection.
     ///
-    /// While that role may not log in, or is no superuser, it is one as another superuser. A standby can't
-    /// repair the role, and without a session it would never follow the primary that has.
+    /// If that role may not log in, or is no longer a superuser, the session is opened as another superuser.
+    /// A standby needs this fallback because it can't repair the role itself. Without a session, it would
+    /// never start to replicate from the primary on which the role has been repaired.
     ///
-    /// - Parameter settings: `name=value`, in place of the agent's usual ones.
+    /// - Parameter settings: Settings of the form `name=value`, which override the agent's usual session
+    ///   settings.
     package func openSession(_ settings: [String] = [], until deadline: Deadline) throws(PostgresError)
         -> Connection
     {
@@ -113,7 +124,8 @@ extension PostgresInstance {
         }
     }
 
-    /// The kept session, or else a new one, which is kept unless it is in a borrowed database.
+    /// Returns the session in `kept` if it still works. Otherwise opens a new session and stores it in
+    /// `kept`, unless the new session is in a borrowed database (see `Connection.isBorrowed`).
     func session(keptIn kept: inout Connection?, _ settings: [String] = [], until deadline: Deadline)
         throws(PostgresError) -> Connection
     {

@@ -2,13 +2,15 @@ internal import CPostgres
 internal import Glibc
 package import Platform
 
+/// Runs `CHECKPOINT` with a timeout that depends on the progress of the checkpointer process.
 extension Connection {
-    /// Runs a checkpoint of the local Postgres, and waits for as long as the checkpointer writes. Postgres
-    /// finishes a checkpoint that nobody waits for any more.
+    /// Runs a checkpoint on the local Postgres, and keeps waiting for as long as the checkpointer makes
+    /// progress. If this method gives up, Postgres still finishes the checkpoint.
     ///
     /// - Parameters:
-    ///   - timeout: without progress.
-    ///   - written: is told again and again how many bytes the checkpointer has written since the call.
+    ///   - timeout: The longest time to wait while the checkpointer makes no progress.
+    ///   - written: Called repeatedly with the number of bytes that the checkpointer has written since this
+    ///     method was called.
     package func checkpoint(
         timeout: Duration = .seconds(600), until deadline: Deadline = .never, isWanted: () -> Bool = { true },
         written: (UInt64) -> Void = { _ in }

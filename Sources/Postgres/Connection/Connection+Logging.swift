@@ -1,6 +1,9 @@
 internal import Platform
 
-/// For a periodic round that mostly reads. An audit still sees what it changes of roles and settings.
+/// Turns statement logging and `pgaudit` logging off and on for one session.
+///
+/// Periodic maintenance that mostly reads pauses the logging, so that it does not fill the server log. It
+/// resumes the logging before it changes a role or a setting, so that an audit still sees those changes.
 extension Connection {
     func pauseLogging(until deadline: Deadline) throws(PostgresError) {
         _ = try command(SessionOptions.unlogged.map { "set \($0);" }.joined(), until: deadline)

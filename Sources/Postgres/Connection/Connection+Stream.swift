@@ -3,12 +3,15 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
+/// Reads data that arrives as a stream: WAL from a walsender, and large query results row by row.
 extension Connection {
-    /// One row of an answer, or its end. It is valid only during the call that shows it.
+    /// One row of a streamed query result, or the marker for the end of the result. A value is valid only
+    /// inside the callback that receives it, because libpq's memory is freed afterwards.
     struct Piece {
         fileprivate let result: OpaquePointer
 
-        /// The tag, such as "SELECT 3", at the end of an answer; nil for a row.
+        /// The command tag, such as "SELECT 3", if this piece marks the end of the result; nil if it is a
+        /// row.
         var commandTag: String? {
             PQntuples(result) > 0 ? nil : PQcmdStatus(result).map { String(cString: $0) } ?? ""
         }
@@ -19,7 +22,7 @@ extension Connection {
             }
         }
 
-        /// The values of a row, with nil for NULL.
+        /// The column values of this row, with nil for NULL.
         var cells: [UnsafeRawBufferPointer?] {
             (0..<PQnfields(result)).map { column in
                 guard PQgetisnull(result, 0, column) == 0 else { return nil }
@@ -29,18 +32,20 @@ extension Connection {
         }
     }
 
-    /// Asks a walsender for the WAL at this position, and waits for the first of it. Drop the session then.
+    /// Tests whether a walsender can stream from `position`, by starting replication and waiting for the
+    /// first WAL data. The connection can't be used afterwards.
     ///
-    /// - Throws: the server's refusal.
+    /// - Throws: The server's error, if the server refuses to stream from that position.
     func tryStreaming(from position: Position, slot: String? = nil, until deadline: Deadline)
         throws(PostgresError)
     {
         try streamWAL(from: position, slot: slot, until: deadline) { _ in false }
     }
 
-    /// Reads WAL that the walsender's server has flushed. Drop the session then.
+    /// Reads `count` bytes of WAL from a walsender, starting at `position`. The server must already have
+    /// flushed that WAL. The connection can't be used afterwards.
     ///
-    /// - Returns: nil when the server has removed that WAL.
+    /// - Returns: The bytes, or nil if the server has already removed that WAL.
     func readWAL(from position: Position, count: Int, until deadline: Deadline) throws(PostgresError)
         -> [UInt8]?
     {
@@ -58,8 +63,8 @@ extension Connection {
         return bytes
     }
 
-    /// The history file of a timeline, from a walsender. It is empty for timeline 1, and when the server
-    /// lacks the file, as after a restore from a backup.
+    /// Fetches the history file of `timeline` from a walsender. The result is empty for timeline 1. It is
+    /// also empty if the server lacks the file, as can happen after a restore from a backup.
     func timelineHistory(of timeline: Timeline, until deadline: Deadline = .after(.seconds(3)))
         throws(PostgresError) -> TimelineHistory
     {
@@ -73,12 +78,13 @@ extension Connection {
         }
     }
 
-    /// Returns when `take` wants no more WAL, when the timeline ends, or at the deadline.
+    /// Streams WAL from `position`, and passes each chunk to `take`. Returns when `take` returns false, when
+    /// the timeline ends, or when the deadline passes.
     private func streamWAL(
         from position: Position, slot: String?, until deadline: Deadline,
         _ take: (UnsafeRawBufferPointer) -> Bool
     ) throws(PostgresError) {
-        // An XLogData message begins with its type, two LSNs and a time.
+        // The header of an XLogData message holds a type byte, two LSNs and a timestamp.
         let headerBytes = 25
         let doing = "streaming from \(position)"
         let start = "START_REPLICATION " + (slot.map { "SLOT \($0) " } ?? "")
@@ -103,15 +109,18 @@ extension Connection {
                 guard PQresultStatus(result) == PGRES_COPY_BOTH else { return }
                 isCopying = true
             } else {
-                // A server without newer WAL sends nothing.
+                // A timeout is not an error here, because a server that has no newer WAL sends nothing.
                 guard wait(for: Int16(POLLIN), until: deadline) else { return }
                 guard PQconsumeInput(connection) == 1 else { throw broken(.lost, doing) }
             }
         }
     }
 
-    /// Runs a statement whose time and answer grow with the database: it has no deadline but ends when it is
-    /// called off, and its rows are shown one by one. Drop the session after any error.
+    /// Runs a statement and passes its rows to `take` one at a time, followed by the end marker.
+    ///
+    /// This method is for statements whose duration and result size grow with the database. It therefore has
+    /// no deadline, and is interrupted only through `cancellation`. The connection can't be used after any
+    /// error.
     func stream(
         _ statement: String, _ values: [String?] = [], isBinary: Bool = false,
         until cancellation: Cancellation,

@@ -2,19 +2,20 @@ internal import CPostgres
 internal import Glibc
 package import Platform
 
-/// One libpq connection, used through libpq's asynchronous half only, so that every wait has an end.
+/// A connection to Postgres. It uses only the asynchronous functions of libpq, so that every wait can have a
+/// deadline.
 ///
-/// Not thread-safe: one thread opens, uses and drops it. After an error of any kind but `.server` it is
-/// broken.
+/// This class is not thread-safe: the same thread must open, use and release a connection. After an error of
+/// any kind other than `.server`, the connection is broken and must not be used.
 package final class Connection {
     let connection: OpaquePointer
     var isLoggingPaused = false
     private(set) var isBroken = false
-    /// The names under which the server keeps statements, by their text.
+    /// The names of this session's prepared statements, keyed by their SQL text.
     private var prepared: [String: String] = [:]
     private var preparations = 0
 
-    /// The rows of an answer as text, nil for NULL.
+    /// The result of a query, as rows of text values with nil for NULL.
     package struct Rows {
         package var cells: [[String?]] = []
 
@@ -23,15 +24,19 @@ package final class Connection {
         package var first: [String?]? { cells.first }
         /// The values of the first column, without NULLs.
         var firstColumn: [String] { cells.compactMap { $0[0] } }
-        /// The first column of the first row.
+        /// The value in the first column of the first row. It is nil if that value is NULL or there is no
+        /// row.
         package var value: String? { cells.first?.first ?? nil }
     }
 
-    /// How many commits of this session Postgres has reported as done although their wait for the synchronous
-    /// standbys was cancelled. Only commits with `client_min_messages` at `warning` or lower are counted.
+    /// The number of this session's commits whose wait for the synchronous standbys was cancelled. Postgres
+    /// reports such a commit as successful, with only a warning. A commit is therefore counted only if
+    /// `client_min_messages` is `warning` or lower.
     private(set) var cancelledWaits = 0
 
-    /// Counts the warnings about cancelled waits, and drops all notices, which libpq would print to stderr.
+    /// The callback for notices from the server. It increments `cancelledWaits` for each warning about a
+    /// cancelled wait for synchronous replication. It prints nothing, whereas libpq's default callback writes
+    /// to stderr.
     private static let receiveNotice: PQnoticeReceiver = { session, notice in
         guard let session, let routine = PQresultErrorField(notice, Int32(UInt8(ascii: "R"))),
             String(cString: routine) == "SyncRepWaitForLSN"
@@ -43,10 +48,12 @@ package final class Connection {
 
     deinit { PQfinish(connection) }
 
+    /// Connects to Postgres and logs in.
+    ///
     /// - Parameters:
-    ///   - parameters: libpq's keywords. `host` should be a directory or an address: looking a name up
-    ///     blocks.
-    ///   - deadline: for the whole of it.
+    ///   - parameters: The libpq connection keywords and their values. `host` should be a socket directory or
+    ///     an IP address, because libpq blocks while it resolves a host name.
+    ///   - deadline: The time by which both the connection and the login must be complete.
     package static func open(_ parameters: [String: String], until deadline: Deadline) throws(PostgresError)
         -> Connection
     {
@@ -54,8 +61,8 @@ package final class Connection {
         let started = start(parameters)
         guard let connection = started else { throw PostgresError(.lost, doing, "libpq is out of memory") }
         let session = Connection(connection)
-        // This puts the SQLSTATE into the message, which is the only way to get it before the session is
-        // established.
+        // Verbose errors include the SQLSTATE in their text. That is the only way to get the SQLSTATE of an
+        // error that occurs before the session is established.
         PQsetErrorVerbosity(connection, PQERRORS_VERBOSE)
         PQsetNoticeReceiver(connection, Self.receiveNotice, Unmanaged.passUnretained(session).toOpaque())
         if PQstatus(connection) == CONNECTION_BAD { throw session.connectError(doing) }
@@ -79,7 +86,8 @@ package final class Connection {
         try answer(to: statement, sent: send(statement, values, isBinary: false), until: deadline)
     }
 
-    /// Runs one statement whose answer is one `bytea`; nil for NULL.
+    /// Runs a statement that returns a single `bytea` value. Returns the bytes, or nil if the value is NULL
+    /// or there is no row.
     func bytes(
         _ statement: String, _ values: [String?], until deadline: Deadline
     ) throws(PostgresError) -> [UInt8]? {
@@ -92,8 +100,9 @@ package final class Connection {
         return bytes
     }
 
-    /// Runs one of a few statements that are run again and again. The server plans it once: for a look at its
-    /// views that is most of the work.
+    /// Runs `statement` as a prepared statement, and prepares it on first use. Use this method for the few
+    /// statements that are run very often. It saves the server from planning them each time, which is most of
+    /// the work for a query on system views.
     package func query(repeated statement: String, until deadline: Deadline) throws(PostgresError) -> Rows {
         let name = prepared[statement] ?? "repeated_\(preparations)"
         if prepared[statement] == nil {
@@ -106,7 +115,8 @@ package final class Connection {
         return try answer(to: statement, sent: sent, until: deadline)
     }
 
-    /// After a timeout: drops the late answer, if all of it has come. The connection then works again.
+    /// Tries to make the connection usable again after a timeout, by discarding the late result. Returns true
+    /// if the whole result has arrived and the connection works again. This method does not wait.
     func resume() -> Bool {
         while PQconsumeInput(connection) == 1, PQisBusy(connection) == 0 {
             guard let result = PQgetResult(connection) else {
@@ -118,12 +128,14 @@ package final class Connection {
         return false
     }
 
-    /// Runs a command of the replication protocol, which takes no values.
+    /// Runs `text` with the simple query protocol, which has no parameters. Commands of the replication
+    /// protocol and of PgBouncer's console must be sent this way.
     func command(_ text: String, until deadline: Deadline) throws(PostgresError) -> Rows {
         try answer(to: text, sent: PQsendQuery(connection, text), until: deadline)
     }
 
-    /// What the server's roles keep instead of the password, so that the password itself is never sent.
+    /// Computes the SCRAM-SHA-256 verifier of a password. Postgres stores the verifier for the role, so the
+    /// password itself never has to be sent to the server.
     func verifier(of password: String, for role: String) throws(PostgresError) -> String {
         guard let text = PQencryptPasswordConn(connection, password, role, "scram-sha-256") else {
             throw broken(.lost, "encrypting the password of \(role)")
@@ -144,9 +156,12 @@ package final class Connection {
     var serverVersion: Int { Int(PQserverVersion(connection)) }
     package var version: PostgresVersion { PostgresVersion(major: serverVersion / 10_000) }
 
-    // MARK: the work
+    // MARK: Sending statements and receiving results
 
-    /// - Parameter isBinary: whether the answer is binary; the values are always text.
+    /// Sends a statement without waiting for its result. Returns libpq's status, which is 1 on success.
+    ///
+    /// - Parameter isBinary: Whether the result is requested in binary format. The parameter values are
+    ///   always sent as text.
     func send(_ statement: String, _ values: [String?], isBinary: Bool) -> Int32 {
         withCStrings(values) { pointers in
             PQsendQueryParams(
@@ -160,11 +175,16 @@ package final class Connection {
         return rows
     }
 
-    /// - Parameter take: is shown a result with rows, which is gone afterwards.
+    /// Waits until a statement has been sent and all its results have arrived, and throws if the statement
+    /// failed.
+    ///
+    /// - Parameter take: Called with each `PGresult` that contains rows. The result is freed when the call
+    ///   returns.
     private func receive(
         _ statement: String, sent: Int32, until deadline: Deadline, take: (OpaquePointer) -> Void
     ) throws(PostgresError) {
-        // This text is built only on failure, because the poller queries every second.
+        // This description is computed only when an error needs it, because the status poller runs queries
+        // every second.
         var doing: String {
             "'\(statement.split(whereSeparator: \.isWhitespace).joined(separator: " ").prefix(80))'"
         }
@@ -209,7 +229,8 @@ package final class Connection {
     }
 
     func error(of result: OpaquePointer, _ doing: String) -> PostgresError {
-        // PG_DIAG_SQLSTATE and PG_DIAG_MESSAGE_PRIMARY: character macros that Swift does not see.
+        // "C" and "M" are the values of libpq's PG_DIAG_SQLSTATE and PG_DIAG_MESSAGE_PRIMARY. Swift can't
+        // import these character macros.
         let state = PQresultErrorField(result, Int32(UInt8(ascii: "C")))
         let text = PQresultErrorField(result, Int32(UInt8(ascii: "M")))
         guard let state else { return broken(.lost, doing) }
@@ -228,7 +249,9 @@ package final class Connection {
         return lines.joined(separator: " ")
     }
 
-    /// "… FATAL:  57P03: the database system is starting up"; the first word is in the server's language.
+    /// Builds the error for a failed connection attempt, and extracts the SQLSTATE from libpq's message if
+    /// there is one. A message looks like "… FATAL:  57P03: the database system is starting up". The pattern
+    /// does not match on "FATAL", because the server may translate that word.
     private func connectError(_ doing: String) -> PostgresError {
         let text = message
         if let match = text.firstMatch(of: #/:  ([0-9A-Z]{5}): /#) {
@@ -240,7 +263,8 @@ package final class Connection {
 
     func wait(for events: Int16, until deadline: Deadline) -> Bool {
         while true {
-            // The socket is fetched each time, because libpq may have moved on to another one.
+            // The socket is fetched in each iteration, because libpq may switch to another socket while it
+            // connects.
             var wait = pollfd(fd: PQsocket(connection), events: events, revents: 0)
             let count = poll(&wait, 1, deadline.pollTimeout)
             if count > 0 { return true }
@@ -257,7 +281,8 @@ package final class Connection {
     }
 }
 
-/// Calls `body` with a null-terminated array of C strings that lives as long as the call; nil stays null.
+/// Calls `body` with `strings` as a null-terminated array of C strings. A nil element becomes a null pointer.
+/// The array is valid only during the call.
 private func withCStrings<Result>(
     _ strings: [String?], _ body: (UnsafePointer<UnsafePointer<CChar>?>?) -> Result
 ) -> Result {

@@ -1,25 +1,33 @@
 public import Platform
 
-/// A PgBouncer in front of this node's proxy. Paused while the primary changes, it lets its clients wait
-/// between two transactions, and none of them notices.
+/// Pauses and resumes a PgBouncer that runs in front of this node's proxy.
+///
+/// The agent pauses PgBouncer while the primary changes. PgBouncer then makes each client wait between two
+/// transactions, so that no client gets an error.
 public final class Pooler {
-    /// How long a pause may take to begin: running transactions are waited for. One that is given up is
-    /// undone.
+    /// The timeout for one `PAUSE` or `RESUME` command. `PAUSE` can be slow, because PgBouncer waits for
+    /// running transactions to finish. If the timeout expires, the connection is closed, and PgBouncer
+    /// cancels the pause.
     private static let budget = Duration.seconds(10)
 
     private static let retryEvery = Duration.seconds(1)
-    /// A PgBouncer that can't be reached for so long is not there, and forgets its pause when it ends.
+    /// The maximum number of attempts to send `RESUME`. A PgBouncer that is unreachable for that many
+    /// attempts is assumed to have exited. It then needs no `RESUME`, because a pause does not survive a
+    /// restart.
     private static let mostAttempts = 30
 
     private let parameters: [String: String]
     private let loop: EventLoop
-    /// A pause waits for running transactions, and what ends it must not wait for that.
+    /// The thread that sends `PAUSE`. That command waits for running transactions, so `RESUME` has a separate
+    /// thread and is never queued behind it.
     private let pauses: WorkerThread
     private let resumes: WorkerThread
-    /// The wanted state; nil before the first request.
+    /// Whether PgBouncer should be paused, according to the latest request; nil before the first request.
     private var isPaused: Bool?
 
-    /// - Parameter socket: PgBouncer's socket, such as `/var/run/postgresql/.s.PGSQL.6432`.
+    /// Returns nil if `socket` does not have the form of a Postgres socket path.
+    ///
+    /// - Parameter socket: The path of PgBouncer's Unix socket, such as `/var/run/postgresql/.s.PGSQL.6432`.
     public init?(socket: String, loop: EventLoop) throws(SystemError) {
         guard let (directory, port) = Self.address(of: socket) else { return nil }
         parameters = [
@@ -32,7 +40,8 @@ public final class Pooler {
         resumes = try WorkerThread(name: "pgbouncer", loop: loop, capacity: 4)
     }
 
-    /// The directory and the port as libpq takes them.
+    /// Splits the path of a Unix socket into the directory and the port, which libpq takes as `host` and
+    /// `port`. Returns nil if the path does not end with `/.s.PGSQL.` and a port number.
     static func address(of socket: String) -> (directory: String, port: String)? {
         let name = "/.s.PGSQL."
         guard let range = socket.ranges(of: name).last, UInt16(socket[range.upperBound...]) != nil else {
@@ -41,20 +50,22 @@ public final class Pooler {
         return (String(socket[..<range.lowerBound]), String(socket[range.upperBound...]))
     }
 
-    /// Tells PgBouncer, unless it was told the same last. Returns at once.
+    /// Pauses PgBouncer if `wanted` is true, and resumes it otherwise. Does nothing if the previous request
+    /// was the same. The command is sent in the background, so this method does not wait.
     public func pause(_ wanted: Bool) {
         guard wanted != isPaused else { return }
         isPaused = wanted
         if wanted { pause() } else { resume(attempt: 1) }
     }
 
-    /// Ends a pause, if there is one.
+    /// Resumes PgBouncer if the latest request was to pause it.
     public func release() { if isPaused == true { pause(false) } }
 
     private func pause() {
         tell("PAUSE", pauses) { [weak self] error in
             if let error { Log.warning("PgBouncer: PAUSE failed: \(error)") }
-            // The pause may have begun after the command that was to end it.
+            // If a resume was requested meanwhile, `RESUME` may have reached PgBouncer before `PAUSE` did.
+            // `RESUME` is sent again, so that PgBouncer does not stay paused.
             if self?.isPaused == false { self?.resume(attempt: 1) }
         }
     }

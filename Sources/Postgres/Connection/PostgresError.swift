@@ -1,4 +1,4 @@
-/// The five characters by which a Postgres server says what kind of error it is.
+/// A SQLSTATE: the five-character code by which a Postgres server identifies the kind of an error.
 public struct SQLState: Hashable, Sendable, CustomStringConvertible {
     public let code: String
 
@@ -7,40 +7,44 @@ public struct SQLState: Hashable, Sendable, CustomStringConvertible {
     public var category: Substring { code.prefix(2) }
     public var description: String { code }
 
-    /// Starting up, shutting down, or in recovery without hot standby.
+    /// The server refuses connections because it is starting up, shutting down, or in recovery without hot
+    /// standby.
     public static let cannotConnectNow = SQLState("57P03")
     public static let tooManyConnections = SQLState("53300")
-    /// Among others the refusal of a transaction ID shortly before the wraparound.
+    /// The code `program_limit_exceeded`. One of its causes is that Postgres refuses to assign a transaction
+    /// ID shortly before wraparound.
     static let limitExceeded = SQLState("54000")
 
-    /// The database does not exist, or takes no sessions.
+    /// Whether the error means that the database does not exist, or does not accept connections.
     var isClosedDatabase: Bool { code == "3D000" || code == "55000" }
 
-    /// Whether the error is about memory, the disk or Postgres's internals. Any other error comes from a
-    /// working server and is caused by something that a user set or dropped.
+    /// Whether the error shows a problem of the server itself: insufficient resources, an I/O error or an
+    /// internal error. Any other error comes from a working server, and is caused by something that a user
+    /// has set or dropped.
     var isOfTheServer: Bool { ["53", "XX"].contains(category) || code == "58030" }
 
-    /// Whether the login was refused for its credentials or by pg_hba.
+    /// Whether the login was refused because of wrong credentials or because of `pg_hba.conf`.
     public var isAuthorization: Bool { category == "28" }
 }
 
-/// Why something could not be done with Postgres.
+/// An error from a connection to Postgres, a statement, or another operation on Postgres.
 public struct PostgresError: Error, Hashable, Sendable, CustomStringConvertible {
     public enum Kind: Hashable, Sendable {
         /// The server answered with an error.
         case server(SQLState)
-        /// Nobody listens there.
+        /// The connection could not be established, for example because no server listens at the address.
         case unreachable
-        /// The session broke off.
+        /// The connection was lost.
         case lost
         /// No answer came before the deadline.
         case timedOut
-        /// What was asked for can't be done as things are here.
+        /// The error comes from the agent itself: the operation is not possible in the current state.
         case refused
         case cancelled
     }
 
     public let kind: Kind
+    /// A description of the operation that failed, such as "connecting to pg1".
     public let doing: String
     public let message: String
 
@@ -54,16 +58,19 @@ public struct PostgresError: Error, Hashable, Sendable, CustomStringConvertible 
         if case .server(let state) = kind { state } else { nil }
     }
 
-    /// The same request may succeed later, though nobody changes the server's rules or the role.
+    /// Whether the same request may succeed later without any change to the server's access rules or to the
+    /// role.
     var isTransient: Bool {
         [.lost, .timedOut, .cancelled, .server(.cannotConnectNow), .server(.tooManyConnections)].contains(
             kind)
     }
 
-    /// The server could not be asked, or has ended the session.
+    /// Whether the server was unavailable, or has terminated the session.
     var isOutage: Bool { isTransient || kind == .unreachable || state?.category == "57" }
 
-    /// A file of the catalogs is missing or corrupt: in any language the message names its path.
+    /// Whether the error shows that a data file, such as a file of the system catalogs, is missing or
+    /// corrupt. The message is searched for the path of a data file, because the path appears in every
+    /// language.
     var isDamage: Bool {
         guard let state, state != .cannotConnectNow else { return false }
         return state.code == "XX001" || state.code == "XX002"

@@ -1,16 +1,21 @@
 internal import Platform
 
-/// A value that the agent stores inside the data, as a setting of its own role. The value therefore reaches
-/// every standby, clone and backup together with the data that it describes, and pg_upgrade keeps it.
+/// A value that the agent stores inside Postgres, as a setting of its own role (`ALTER ROLE … SET`). The
+/// value therefore reaches every standby, clone and backup together with the data that it describes, and
+/// `pg_upgrade` preserves it.
 struct RoleSetting {
-    /// See `CollationRecord`.
+    /// The setting that holds the `CollationRecord` as JSON. That record describes the collations with which
+    /// the indexes were built.
     static let collations = RoleSetting(name: "matriarch.collations")
-    /// The major version before the last upgrade, until all extensions have been updated.
+    /// The setting that holds the major version from which the cluster was last upgraded. It is removed when
+    /// all extensions have been updated.
     static let upgradedFrom = RoleSetting(name: "matriarch.upgraded_from")
 
     let name: String
 
-    /// A standby cluster may log in as another superuser than the one that its source's agents use.
+    /// The query that reads the value. It prefers the current role's setting, but accepts the setting of any
+    /// superuser. A standby cluster needs this, because its agents may log in under another role than the
+    /// agents of the cluster that it replicates from.
     var question: String {
         """
         select substr(entry, strpos(entry, '=') + 1)
@@ -24,7 +29,7 @@ struct RoleSetting {
         try session.query(question, until: deadline).value
     }
 
-    /// - Parameter value: nil removes the setting.
+    /// Stores `value` as a setting of the session's role, or removes the setting if `value` is nil.
     func write(_ value: String?, by session: Connection, until deadline: Deadline) throws(PostgresError) {
         guard !session.isBorrowed else {
             throw .refused(

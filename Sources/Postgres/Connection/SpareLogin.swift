@@ -2,30 +2,38 @@ internal import Glibc
 internal import Platform
 internal import Synchronization
 
-/// The agent's way in while somebody has locked its own role out (docs/internals/postgres.md: Roles).
+/// Lets the agent log in as another superuser while its own role is locked out (docs/internals/postgres.md:
+/// Roles).
 ///
-/// For the time of one login, first lines in pg_hba and pg_ident let the agent's system user in by peer as
-/// another superuser. If the agent dies meanwhile, the next `configure` or start writes both files anew.
+/// For the duration of one login, the agent puts temporary lines at the top of `pg_hba.conf` and
+/// `pg_ident.conf`. These lines let its system user connect as another superuser with peer authentication. If
+/// the agent dies before it has removed the lines, both files are rewritten when Postgres is next configured
+/// or started.
 struct SpareLogin {
     let instance: PostgresInstance
 
     private static let mark = "  # for one login of matriarchd"
-    /// Each attempt reloads Postgres twice, so one that failed is not repeated sooner.
+    /// The minimum time before the next attempt, after Postgres has refused all superusers. Attempts are
+    /// limited because each one reloads the configuration twice.
     private static let retryAfter = Duration.seconds(5)
-    /// The lock on both files. It holds when all superusers were last refused, for each data directory.
+    /// The lock that serializes writes to `pg_hba.conf` and `pg_ident.conf`. Its value is the time at which
+    /// Postgres last refused all superusers, keyed by data directory.
     private static let files = Mutex<[String: Instant]>([:])
 
-    /// Runs what writes pg_hba or pg_ident, so that no login puts an older text back.
+    /// Runs `write`, which changes `pg_hba.conf` or `pg_ident.conf`, while no fallback login is in progress.
+    /// Such a login rewrites both files, and could otherwise overwrite the change with older contents.
     static func excluded(during write: () throws -> Bool) throws -> Bool {
         try files.withLock { _ in try write() }
     }
 
-    // MARK: the superusers
+    // MARK: Finding other superusers
 
-    /// This file keeps the superusers that were last seen, since they cannot be queried without a session.
+    /// The file that caches the names of the other superusers. The names can't be queried when they are
+    /// needed, because the agent then has no session.
     private var file: String { instance.runtimeDirectory + "/superusers" }
 
-    /// Records the other superusers that may log in. Only one thread may call this.
+    /// Queries the names of up to eight other superusers that may log in, and caches them in `file`. Only one
+    /// thread may call this method.
     func remember(by session: Connection, until deadline: Deadline) throws {
         let question = """
             select rolname from pg_roles where rolsuper and rolcanlogin and rolname <> current_user
@@ -39,7 +47,8 @@ struct SpareLogin {
     private var candidates: [String] {
         let seen = (try? Files.readText(file))?.split(separator: "\n").map(String.init) ?? []
         var roles = seen
-        // An adopted standby may have neither the agent's role nor the operator's yet.
+        // A standby whose data was adopted from outside this cluster may not have the agent's role or the
+        // operator's role yet. Its superusers are then read from its data files.
         let isAdopted = [KeptSettings.fileName, SourceSettings.marker].map(instance.data).contains(
             where: Files.exists)
         let stored = isAdopted ? StoredSuperusers.names(in: instance) : []
@@ -48,15 +57,20 @@ struct SpareLogin {
         return roles.filter(Self.isPlain)
     }
 
-    /// Whether both files take the name in quotes as that name, and not as a pattern.
+    /// Whether `name` can be written in double quotes in `pg_hba.conf` and `pg_ident.conf` as a literal role
+    /// name. A leading slash would make it a regular expression. Quotes, backslashes and control characters
+    /// could break the line.
     private static func isPlain(_ name: String) -> Bool {
         name.utf8.first != UInt8(ascii: "/") && !name.utf8.contains { $0 < 32 || "\"\\".utf8.contains($0) }
     }
 
-    // MARK: logging in
+    // MARK: Logging in
 
-    /// - Parameter refusal: what Postgres said to the agent's own role.
-    /// - Throws: that refusal, because it is the one that the operator must see.
+    /// Opens a session as the first other superuser that Postgres accepts.
+    ///
+    /// - Parameter refusal: The error with which Postgres refused the agent's own role.
+    /// - Throws: `refusal` if no session can be opened, because that is the error that the operator must fix.
+    ///   If no other superuser can log in either, instructions are appended to its message.
     func open(
         _ parameters: [String: String], after refusal: PostgresError, until deadline: Deadline
     ) throws(PostgresError) -> Connection {
@@ -91,17 +105,20 @@ struct SpareLogin {
         throw PostgresError(refusal.kind, refusal.doing, refusal.message + remedy)
     }
 
-    /// - Returns: nil when Postgres refuses all of the roles.
+    /// Tries to log in as each of `roles`. Returns the first session, or nil if Postgres refuses all of the
+    /// roles.
     private func logIn(
         _ roles: [String], _ parameters: [String: String], until deadline: Deadline
     ) throws(PostgresError) -> Connection? {
-        // The postmaster may accept a connection before it acts on the signal.
+        // The roles are tried twice, because the postmaster may accept a connection before it has handled the
+        // signal to reload the rules.
         for pause in [Duration.zero, .milliseconds(100)] where !roles.isEmpty {
             Deadline.pause(pause)
             for role in roles {
                 let login = parameters.merging(["user": role]) { $1 }
                 do { return try instance.openSession(with: login, until: deadline) } catch {
-                    // A request for a password, which the older rules make, has no SQLSTATE.
+                    // Until the reload, the old rules may ask for a password. That failure has no SQLSTATE,
+                    // so it appears as `.unreachable`.
                     guard error.state?.isLockout == true || error.kind == .unreachable else { throw error }
                 }
             }
@@ -111,7 +128,8 @@ struct SpareLogin {
 
     private func admit(_ roles: [String], _ postmaster: Postmaster) throws {
         if roles.isEmpty { return }
-        // No map of the operator's has this name, so it maps no other system user.
+        // The random name can't collide with one of the operator's user name maps, so the map admits no
+        // system user other than the agent's.
         let map = "spare_" + SecureRandom.key().prefix(16)
         try put(roles.map { "\(map)  \"\(OwnUser.name)\"  \"\($0)\"" }, in: AccessRules.identFile(instance))
         try put(roles.map { "local  all  \"\($0)\"  peer map=\(map)" }, in: AccessRules.hbaFile(instance))
@@ -129,9 +147,9 @@ struct SpareLogin {
         }
     }
 
-    /// Makes these the file's first lines, in place of those of an earlier login.
+    /// Writes `lines` at the top of the file at `path`, and removes the temporary lines of any earlier login.
     ///
-    /// - Returns: whether the file changed.
+    /// - Returns: Whether the file changed.
     @discardableResult
     private func put(_ lines: [String], in path: String) throws(SystemError) -> Bool {
         let newline = UInt8(ascii: "\n")
@@ -145,6 +163,7 @@ struct SpareLogin {
 }
 
 extension SQLState {
-    /// The role may not log in, or may not set the options of a superuser's session.
+    /// Whether the error means that the role may not log in, or lacks the superuser rights that the agent's
+    /// session options need.
     var isLockout: Bool { isAuthorization || code == "42501" }
 }

@@ -1,19 +1,24 @@
 internal import Platform
 
-/// Reads the names of superusers from the file of pg_authid, where no session can be had without one.
+/// Reads the names of superusers directly from the data file of `pg_authid`. The agent uses this when it
+/// knows no superuser to log in as, and so can't query the catalog.
 ///
-/// Dead rows are read too, and WAL is not: these are names to try, and only a login proves one.
+/// The reader includes dead rows, and ignores changes that are only in the WAL. The names are therefore only
+/// candidates, and only a successful login confirms a name.
 package enum StoredSuperusers {
     /// The OID of pg_authid.
     private static let catalog = 1260
     private static let pageBytes = 8192
-    /// The superuser that initdb made is among the first rows.
+    /// The maximum number of pages to read. This is enough, because the superuser that `initdb` created is
+    /// among the first rows.
     private static let mostPages = 128
     private static let mostNames = 4
 
-    /// Empty when the files can't be read.
+    /// Returns the names of up to `mostNames` superusers that may log in. The result is empty if the files
+    /// can't be read.
     package static func names(in instance: PostgresInstance) -> [String] {
-        // relmapper.c: a magic number and a count, then pairs of OID and file number.
+        // `pg_filenode.map` gives the file number of `pg_authid`. It holds a magic number and a count,
+        // followed by pairs of OID and file number (see PostgreSQL's relmapper.c).
         guard let map = try? Files.read(instance.data("global/pg_filenode.map"), at: 0, count: 512),
             let pair = stride(from: 8, to: map.count - 7, by: 8).first(where: { number(map, $0) == catalog }),
             let file = try? Files.read(
@@ -28,8 +33,11 @@ package enum StoredSuperusers {
         return Array(names.prefix(mostNames))
     }
 
-    /// bufpage.h: line pointers lie from byte 24 to `pd_lower`. pg_authid.h: a row begins with the OID, 64
-    /// bytes of name, and five flags of which `rolsuper` is the first and `rolcanlogin` the last.
+    /// Returns the names of the roles on one page of `pg_authid` that are superusers and may log in.
+    ///
+    /// The page's line pointers extend from byte 24 to `pd_lower` (see PostgreSQL's bufpage.h). A row's data
+    /// begins with the OID, a name of 64 bytes, and five Boolean flags. The first flag is `rolsuper` and the
+    /// fifth is `rolcanlogin` (see pg_authid.h).
     private static func superusers(on page: [UInt8]) -> [String] {
         let end = min(number(page, 12) & 0xFFFF, pageBytes - 3)
         return stride(from: 24, to: end, by: 4).compactMap { place in

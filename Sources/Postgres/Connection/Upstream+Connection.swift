@@ -1,18 +1,23 @@
 internal import Platform
 internal import Supervision
 
+/// Builds connection parameters for an upstream server, and opens sessions to it. An upstream server is a
+/// Postgres server from which this member streams WAL or copies data.
 extension Upstream {
-    /// Connection parameters for libpq, without a database. The files that they name are installed first.
+    /// Installs the TLS files for this connection, and returns the libpq connection parameters that refer to
+    /// them. The caller chooses the database.
     ///
-    /// A clone or rewind has no timeout, so only keepalives end the wait for a source whose machine is lost.
-    /// They take a minute, as at the source's end: a short outage must not end a clone of hours.
+    /// A clone or a rewind has no timeout, so only TCP keepalives detect that the upstream machine is lost.
+    /// They give up after a minute, as they do on the upstream server. A shorter time would let a brief
+    /// outage abort a clone that has run for hours.
     func parameters(from instance: PostgresInstance) -> [String: String] {
-        // Without the files the connection fails, and its error names them.
+        // A warning is enough here. If the TLS files are missing, the connection fails with an error that
+        // names them.
         do { try ClientTLS(instance).install(for: self) } catch { Log.warning(error.description) }
         return installedParameters(from: instance)
     }
 
-    /// The same parameters, with the files as they are.
+    /// Returns the same parameters as `parameters(from:)`, but does not install or update the TLS files.
     func installedParameters(from instance: PostgresInstance) -> [String: String] {
         [
             "port": String(port), "user": role, "password": password,
@@ -22,18 +27,20 @@ extension Upstream {
         ].merging(ClientTLS(instance).parameters(for: self)) { $1 }.merging(hostParameters) { $1 }
     }
 
-    /// The name of a standby cluster's source may lead to another server at any time, so libpq looks it up.
+    /// The libpq parameters that give the upstream server's address. For the external source of a standby
+    /// cluster, libpq gets the host name and resolves it itself, because that name may point to another
+    /// server at any time.
     var hostParameters: [String: String] {
         foreignParameters == nil ? HostAddresses.parameters(ofMemberAt: address) : ["host": address]
     }
 
-    /// The parameters as a connection string for Postgres's programs. `TransferProgram` passes the password
-    /// and the options separately.
+    /// Returns the parameters as a connection string for PostgreSQL's client programs. The string leaves out
+    /// the password and `options`, which `TransferProgram` passes separately.
     func connection(from instance: PostgresInstance) -> String {
         parameters(from: instance).filter { $0.key != "password" && $0.key != "options" }.asConnectionString
     }
 
-    /// Opens a connection of the replication protocol.
+    /// Opens a physical replication connection to the upstream server.
     func replicationSession(from instance: PostgresInstance, until deadline: Deadline) throws(PostgresError)
         -> Connection
     {
@@ -41,7 +48,8 @@ extension Upstream {
             parameters(from: instance).merging(["replication": "true"]) { $1 }, until: deadline)
     }
 
-    /// Opens a session in the database where the primary's agent has given the replication role its rights.
+    /// Opens an ordinary SQL session on the upstream server, as the replication role. The session is in the
+    /// database that the primary's agent uses, because the role's privileges are granted in that database.
     func session(from instance: PostgresInstance, until deadline: Deadline) throws(PostgresError)
         -> Connection
     {
@@ -52,13 +60,15 @@ extension Upstream {
         let session = try open(parameters["dbname"].map { [$0] } ?? AgentDatabase.wellKnown)
         guard try AgentDatabase.isLimited(session, until: deadline) else { return session }
         do { return try open([AgentDatabase.spare]) } catch {
-            // That agent has not left its database yet.
+            // The primary's agent has not created the spare database yet, so the session in `postgres` is
+            // used.
             guard error.state?.isClosedDatabase == true else { throw error }
             return session
         }
     }
 
-    /// The line for a password file that serves this connection only. Colons and backslashes are escaped.
+    /// The password as a line for a libpq password file, with colons and backslashes escaped. The line
+    /// matches every host and user, so the file must be used for this connection only.
     var passwordLine: String { "*:*:*:*:\(password.escaped(":\\"))\n" }
 }
 
@@ -67,12 +77,13 @@ extension [String: String] {
 }
 
 extension String {
-    /// The string as a quoted value in a configuration file of Postgres.
+    /// The string, quoted and escaped as a value for a Postgres configuration file.
     package var asSettingValue: String { "'\(escaped("\\'"))'" }
 
-    /// Returns the string with a backslash before each of these characters.
+    /// Returns the string with a backslash before each character that occurs in `special`.
     package func escaped(_ special: String) -> String {
-        // By scalars: a quote with an accent after it is another character, and still a quote to Postgres.
+        // The comparison uses Unicode scalars. Swift treats a quote followed by a combining accent as a
+        // different `Character`, but Postgres still reads it as a quote.
         unicodeScalars.reduce(into: "") { escaped, scalar in
             if special.unicodeScalars.contains(scalar) { escaped.unicodeScalars.append("\\") }
             escaped.unicodeScalars.append(scalar)

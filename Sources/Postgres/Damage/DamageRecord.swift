@@ -2,31 +2,35 @@ internal import FoundationEssentials
 internal import Platform
 internal import Synchronization
 
-/// The damaged pages of the local data, and where they are still to be looked for
-/// (docs/internals/readiness.md: Damaged pages). It is a file, because a crash resets Postgres' counters.
+/// Records which pages of the local data fail their checksums, and which files still have to be searched for
+/// such pages (docs/internals/readiness.md: Damaged pages). The agent keeps the record in a file, because a
+/// crash resets Postgres's own counters of checksum failures.
 package struct DamageRecord: Hashable, Codable, Sendable {
-    /// The first damaged page of each file, by `RelationFile.path`.
+    /// The number of the first damaged page in each damaged file, keyed by `RelationFile.path`.
     var pages: [String: UInt32] = [:]
-    /// The files to be checked, by `RelationFile.key`.
+    /// The files that are suspected of damage and must still be checked, as values of `RelationFile.key`.
     var suspects: Set<String> = []
-    /// Postgres' time of the last checksum failure, by `RelationFile.database`.
+    /// The time of the last checksum failure that Postgres has counted in each database. The key is the
+    /// database's OID, or `global` for the shared catalogs.
     var counted: [String: String] = [:]
-    /// Those of `counted` whose database has not been searched since.
+    /// The entries of `counted` whose database has not been searched for damaged pages since the failure.
     var unexplained: [String: String] = [:]
-    /// No search has been through all files since they were put here.
+    /// Whether all files must still be searched, because no complete search has run since they were cloned.
     var isCloneUnchecked = false
 
-    /// Nothing is damaged, and nothing is to be searched.
+    /// Whether no damaged page is known, and no search is pending.
     var isSettled: Bool { self == DamageRecord(counted: counted) }
 
-    /// The records that the disk has not taken, by their paths.
+    /// The records that could not be written to disk, keyed by file path. They take precedence over the
+    /// files. The mutex also serializes all access to the files.
     private static let unsaved = Mutex<[String: DamageRecord]>([:])
 
     static func of(_ instance: PostgresInstance) -> DamageRecord {
         unsaved.withLock { $0[instance.damageFile] ?? read(instance.damageFile) }
     }
 
-    /// From any thread.
+    /// Applies `change` to the record of `instance`, and saves the result. If the file can't be written, the
+    /// record is kept in memory. Any thread may call this method.
     static func change(_ instance: PostgresInstance, _ change: (inout DamageRecord) -> Void) {
         let path = instance.damageFile
         unsaved.withLock { unsaved in
@@ -46,18 +50,21 @@ package struct DamageRecord: Hashable, Codable, Sendable {
         }
     }
 
-    /// Has the readiness probe check these files.
+    /// Marks files as suspect, so that the readiness probe checks their pages. Each key is a
+    /// `RelationFile.key`.
     package static func suspect(_ keys: [String], at instance: PostgresInstance) {
         change(instance) { $0.suspects.formUnion(keys) }
     }
 
-    /// A search of all files makes up for a record that can't be read.
+    /// Reads the record from the file at `path`. If the file exists but can't be read, returns a record that
+    /// requests a search of all data files, so that any known damage is found again.
     private static func read(_ path: String) -> DamageRecord {
         if Files.isMissing(path) { return DamageRecord() }
         let record = try? JSONDecoder().decode(Self.self, from: Data(Files.readAll(path, limit: 64 << 20)))
         return record ?? DamageRecord(isCloneUnchecked: true)
     }
 
-    /// A major upgrade keeps the pages, under other paths.
+    /// Resets the record after a major upgrade, which keeps the pages but changes the paths of their files.
+    /// If damage was known or a search was pending, all files are searched again.
     mutating func filesWereRenamed() { self = DamageRecord(isCloneUnchecked: !isSettled) }
 }

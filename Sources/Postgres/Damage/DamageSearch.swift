@@ -1,21 +1,29 @@
 internal import Platform
 
-/// Works off what a `DamageRecord` asks to be looked at, and notices repairs.
+/// Runs the searches for damaged pages that a `DamageRecord` requests, a little at a time. It also notices
+/// when a known damaged page has been repaired.
 struct DamageSearch {
-    /// So many of the damaged files are named, and watched for their repair. The others follow in turn.
+    /// The maximum number of damaged files that are reported and checked for a repair. Further damaged files
+    /// take their place as these files are repaired.
     static let mostShown = 3
-    /// Each read of a known damaged page counts as a new failure. So while one is known, a search of its
-    /// database rests for so many times as long as it took.
+    /// While a damaged page is known, the pause between two searches of a database is this many times as long
+    /// as the last search took. Postgres counts a new failure whenever it reads that page, so the searches
+    /// would otherwise run without a break.
     private static let restsForEach: Int64 = 10
 
+    /// The scan of individual files that are suspect or may have been repaired; nil while none is running.
     private var ofSuspects: (keys: Set<String>, scan: PageScan)?
+    /// The scan of the databases in which Postgres has counted a checksum failure; nil while none is running.
     private var ofFailures: (failures: [String: String], began: Instant, scan: PageScan)?
+    /// The scan of all files after a clone; nil while none is running.
     private var ofClone: PageScan?
     private var restsUntil = Deadline.zero
 
-    /// Searches until the deadline, the most urgent files first, and records what it has found.
+    /// Continues the searches until the deadline, and stores the results in the `DamageRecord`. Suspect files
+    /// come first, then databases with checksum failures, and then the files of a new clone.
     ///
-    /// - Parameter checksClone: false while the disk has more urgent work.
+    /// - Parameter checksClone: Whether to continue the scan of a new clone. It is false while the disk has
+    ///   more urgent work.
     mutating func advance(
         under postmaster: Postmaster, _ layout: PageScan.Layout, checksClone: Bool, until deadline: Deadline
     ) throws {
@@ -32,7 +40,8 @@ struct DamageSearch {
         }
         self = next
         DamageRecord.change(instance) { record in
-            // Otherwise a clone may have replaced the files, and the record.
+            // If the postmaster has exited, a clone may have replaced both the data files and the record. The
+            // results would then describe the old files, so they are discarded.
             if postmaster.isRunning { conclude(&record, finding: pages) }
         }
     }
@@ -42,7 +51,8 @@ struct DamageSearch {
     ) throws {
         if ofSuspects == nil {
             let reader = PageScan(layout, sparesRecent: false, at: instance)
-            // A file whose first damaged page is repaired may have another.
+            // If the recorded page of a file is no longer damaged, the whole file is scanned again, because
+            // it may have another damaged page.
             var files = try record.shown.filter { try !reader.isDamaged($0.page, of: $0.file) }.map(\.file)
             let directories = record.suspects.isEmpty ? [] : try RelationFile.directories(of: instance)
             for key in record.suspects {

@@ -2,17 +2,19 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// Reads the files of a running Postgres and checks their pages, a slice of time at once.
+/// Reads the relation files of a running Postgres and verifies the checksums of their pages. Each call of
+/// `advance` works until a deadline, and the next call continues from the same page.
 struct PageScan {
-    /// What the running Postgres says of its pages.
+    /// The values from the running Postgres that are needed to verify page checksums.
     struct Layout {
         let pageBytes: Int
         let pagesInFile: UInt32
-        /// The WAL since the last checkpoint began. A base backup or a crash may have torn a page from that
-        /// time, which is whole in the shared buffers.
+        /// The range of WAL from the redo point of the last checkpoint to the current LSN. A page that was
+        /// changed in this range may be torn on disk by a base backup or a crash, although it is intact in
+        /// shared buffers.
         let recent: ClosedRange<LSN>
 
-        /// Returns nil for data without checksums.
+        /// Queries the values from Postgres. Returns nil if data checksums are turned off.
         init?(_ session: Connection, until deadline: Deadline) throws(PostgresError) {
             let question = """
                 select current_setting('block_size'), blocks_per_segment, redo_lsn,
@@ -31,23 +33,26 @@ struct PageScan {
                     "Postgres returned an empty or invalid value (block size '\(row[0])', blocks per "
                         + "segment '\(row[1])', redo LSN '\(row[2])', current LSN '\(row[3])')")
             }
-            // A page bears the end of its last record.
+            // A page's LSN is the end of the last WAL record that changed the page. A page whose LSN equals
+            // the redo point was therefore changed before the checkpoint.
             let first = LSN(redo.bytes + 1)
             (pageBytes, pagesInFile, recent) = (bytes, pages, first...max(first, end))
         }
     }
 
     private static let pagesAtOnce = 128
-    /// A read may see half of a write. A page is damaged only if it is the same after this time.
+    /// The delay before a page with a wrong checksum is read again. The first read may have overlapped with a
+    /// write, so the page counts as damaged only if the second read returns the same bytes.
     private static let writeTime = Duration.milliseconds(100)
 
     private let instance: PostgresInstance
     private let layout: Layout
-    /// Recent pages are passed over, unless their file is known to be damaged.
+    /// Whether to skip pages whose LSN is in `Layout.recent`, because they may only be torn. Pages are never
+    /// skipped in a file that is already known to be damaged.
     private let sparesRecent: Bool
     private var directories: [String]
     private var files: [RelationFile]
-    /// The next page of the last of `files`.
+    /// The number of the next page to check in the current file, which is the last element of `files`.
     private var page: UInt32 = 0
 
     init(
@@ -60,7 +65,10 @@ struct PageScan {
 
     var isDone: Bool { directories.isEmpty && files.isEmpty }
 
-    /// - Parameter damaged: see `DamageRecord.pages`. It is brought up to date for each finished file.
+    /// Continues the scan until it is complete or the deadline passes.
+    ///
+    /// - Parameter damaged: The first damaged page of each file, keyed by path. When the scan finishes a
+    ///   file, it sets or removes that file's entry.
     mutating func advance(_ damaged: inout [String: UInt32], until deadline: Deadline) throws {
         while !isDone, !deadline.isPast {
             guard let file = files.last else {
@@ -112,7 +120,8 @@ struct PageScan {
         }
     }
 
-    /// `pd_lsn`: the high half, and then the low one.
+    /// Returns the LSN in the page's header (`pd_lsn`). Postgres stores the high 32 bits first, and then the
+    /// low 32 bits.
     private static func position(of page: ArraySlice<UInt8>) -> LSN {
         LSN(
             UInt64(littleEndianBytes: page.prefix(4)) << 32

@@ -1,15 +1,20 @@
 internal import Platform
 
-/// A file with pages of a table or an index, by its path in the data directory.
+/// A file that holds pages of a table or an index. The file is identified by its path relative to the data
+/// directory.
 package struct RelationFile: Hashable {
     let path: String
-    /// The name of its directory: the database's OID, or `global`.
+    /// The name of the directory that contains the file. It is the database's OID, or `global` for the shared
+    /// catalogs.
     let database: String
+    /// The relation's file number (`relfilenode`).
     let node: UInt32
-    /// Which of the relation's files this is.
+    /// The segment number, which is the suffix after the dot in the file name. It is 0 for a relation's first
+    /// file.
     let segment: UInt32
 
-    /// Returns nil for other files, such as those of temporary tables.
+    /// Parses a path. Returns nil if the path is not that of a permanent relation's file, for example if the
+    /// file belongs to a temporary table.
     init?(_ path: String) {
         let parts = path.split(separator: "/")
         guard parts.count >= 2, let name = parts.last?.split(separator: "."), (1...2).contains(name.count)
@@ -21,16 +26,18 @@ package struct RelationFile: Hashable {
         (self.path, self.node, self.segment, database) = (path, node, segment, String(parts[parts.count - 2]))
     }
 
-    /// `5/16384.1`. It is the same wherever a member or a program has the tablespace.
+    /// The last two components of the path, such as `5/16384.1`. They identify the file on every member and
+    /// in every program's messages, wherever the tablespace is located.
     var key: String { path.split(separator: "/").suffix(2).joined(separator: "/") }
 
-    /// The key of the file that a warning of Postgres or pgBackRest names, in whichever language.
+    /// Returns the `key` of the relation file that is mentioned in a warning of Postgres or pgBackRest, or
+    /// nil if none is mentioned. Only the path is matched, so the warning may be in any language.
     package static func key(namedIn message: String) -> String? {
         let pattern = #/(?:global|(?:base|PG_\d+_\d+)/\d+)/\d+(?:_fsm|_vm|_init)?(?:\.\d+)?/#
         return message.matches(of: pattern).last.flatMap { RelationFile(String($0.0))?.key }
     }
 
-    /// The directories with relation files, relative to the data directory.
+    /// Returns all directories that contain relation files, as paths relative to the data directory.
     static func directories(of instance: PostgresInstance) throws -> [String] {
         let version = try DataDirectory.version(instance)
         let spaces = try PostgresFiles.names(in: instance.data("pg_tblspc"), as: "pg_tblspc").flatMap { oid in
@@ -44,9 +51,10 @@ package struct RelationFile: Hashable {
         return ["global"] + databases
     }
 
-    /// The name of its relation, or for a TOAST table that of its owner; nil when no relation has this file.
+    /// Returns the name of the relation that this file belongs to, or nil if there is no such relation. For a
+    /// TOAST table, returns the name of the table that owns it.
     ///
-    /// - Parameter session: in the file's database.
+    /// - Parameter session: A session in the database that the file belongs to.
     func relation(_ session: Connection, until deadline: Deadline) throws(PostgresError) -> String? {
         // 1663 and 1664 are the OIDs of pg_default and pg_global.
         let parts = path.split(separator: "/")

@@ -1,57 +1,70 @@
 internal import Platform
 
-/// Finds out which sessions a cancel may have touched, when the proxy could not read which process it named.
+/// Finds the sessions that a cancel request may have affected, when the proxy could not read the request's
+/// target because the request was encrypted (docs/internals/cancels.md).
 ///
-/// Only a commit is at risk. So the audit compares the backends before the cancel with those after its
-/// signal: which have ended a transaction that wrote, and which still run the statement that may have got the
+/// If a cancel interrupts a commit's wait for the synchronous standbys, Postgres still reports success, and a
+/// failover could lose that commit. The audit therefore takes a snapshot of the backends before the cancel,
+/// called a *mark*, and compares it with their state after the cancel signal. It reports the sessions that
+/// have finished a writing transaction, and those that still run the statement that may have received the
 /// signal.
 public final class CancelAudit {
-    /// Clients by their TCP ports as Postgres sees them. Two machines may use the same port; then both count.
+    /// The sessions that a cancel may have affected. Each is identified by its client's TCP port, as Postgres
+    /// sees it. If clients on two machines use the same port number, both count as affected.
     public struct Finding: Equatable, Sendable {
-        /// These clients may have committed already. Their replies are safe once all present WAL is
-        /// replicated.
+        /// The clients that may already have committed. The proxy may pass their replies on once all WAL
+        /// written so far has been replicated.
         public var committed: Set<UInt16> = []
-        /// These clients may still commit with the cancel pending.
+        /// The clients whose statement is still running, and may yet commit while the cancel is pending.
         public var running: Set<UInt16> = []
     }
 
+    /// The state of one client backend, as shown by `pg_stat_activity`.
     struct Backend: Equatable, Sendable {
         var host: String
         var port: UInt16
         var xid: UInt32?
         var isIdle: Bool
-        /// The backend has written nothing, and checks for a cancel as soon as it wakes up.
+        /// Whether the backend has written nothing and is waiting for a lock, for its client or in
+        /// `pg_sleep`. Such a backend handles a cancel as soon as it wakes up, before it can commit.
         var isAsleep = false
         var queryStart: String?
         var stateChange: String?
     }
 
-    /// The primary before the cancel.
+    /// A snapshot of the primary's transactions and backends, taken before the cancel is delivered.
     struct Mark: Sendable {
         var nextXID: String
-        /// The prepared transactions as text; nil when the server allows none.
+        /// The IDs of the prepared transactions, separated by commas; nil if `max_prepared_transactions` is
+        /// 0.
         var prepared: String?
         var backends: [String: Backend]
     }
 
-    /// This is longer than any proxy takes from the mark to its question.
+    /// How long a mark is kept. This is longer than any proxy needs between requesting the mark and asking
+    /// for the affected sessions.
     private static let markLife = Duration.seconds(30)
-    /// A statement that ends within this time after the signal is judged by what it did.
+    /// How long the audit waits after the cancel signal before it compares the backends. A statement that
+    /// finishes within this time counts as affected only if it may have committed.
     private static let grace = Duration.milliseconds(5)
 
     private let finder: ClientFinder
     private var marks: [UInt64: Mark] = [:]
-    /// The callers that wait for the next query of waiting commits; nil while no query is under way.
+    /// The callers of `findWaitingCommit` that arrived while a query was running, and that share the next
+    /// query. The value is nil while no such query is running.
     private var nextLook: [(Bool) -> Void]?
 
-    /// Likewise for the next mark.
+    /// The callers of `mark` that arrived while a mark was being read, and that share the next mark. The
+    /// value is nil while no mark is being read.
     private var nextMark: [(UInt64, Set<String>) -> Void]?
 
     public init(finder: ClientFinder) { self.finder = finder }
 
-    /// Whether a commit waits for a standby. One query serves all who ask while another one runs.
+    /// Finds out whether any commit is waiting for a synchronous standby. All callers that arrive while a
+    /// query is running share the next query.
     ///
-    /// - Parameter found: called on the loop; never when Postgres does not answer in time.
+    /// - Parameter found: Called on the event loop with the answer. It is never called if Postgres does not
+    ///   answer in time.
     public func findWaitingCommit(_ found: @escaping (Bool) -> Void) {
         if nextLook == nil { look(for: [found]) } else { nextLook?.append(found) }
     }
@@ -66,10 +79,11 @@ public final class CancelAudit {
         }
     }
 
-    /// Notes the state of all sessions. One mark serves all who ask while another one is read.
+    /// Takes a snapshot of all sessions, for a later call of `findTouched`. All callers that arrive while a
+    /// snapshot is being read share the next snapshot.
     ///
-    /// - Parameter done: gets the mark's name and the hosts that clients come from; never called when
-    ///   Postgres does not answer in time.
+    /// - Parameter done: Called with the snapshot's ID and the addresses of all client hosts. It is never
+    ///   called if Postgres does not answer in time.
     public func mark(_ done: @escaping (UInt64, _ hosts: Set<String>) -> Void) {
         if nextMark == nil { mark(for: [done]) } else { nextMark?.append(done) }
     }
@@ -88,9 +102,11 @@ public final class CancelAudit {
         }
     }
 
-    /// Called after the cancel's signal was sent.
+    /// Finds the sessions that a cancel may have affected since the mark with the given `id`. Call this
+    /// method after Postgres has sent the cancel signal to the backend.
     ///
-    /// - Parameter done: gets nil when the mark is not known; never called when Postgres does not answer.
+    /// - Parameter done: Called with the affected sessions, or with nil if the mark is unknown or has
+    ///   expired. It is never called if Postgres does not answer.
     public func findTouched(since id: UInt64, _ done: @escaping (Finding?) -> Void) {
         guard let mark = marks[id] else { return done(nil) }
         finder.run(Self.readBackends) { [self] first in
@@ -103,7 +119,7 @@ public final class CancelAudit {
         }
     }
 
-    // MARK: On the worker's thread
+    // MARK: Queries that run on the worker thread
 
     private static let waitingCommit = """
         select exists (select from pg_stat_get_activity(null) where wait_event = 'SyncRep')
@@ -115,7 +131,8 @@ public final class CancelAudit {
         from pg_stat_get_activity(null)
         where client_addr is not null and datid is not null and leader_pid is null
         """
-    /// `age` counts up to the next transaction ID, and assigns none.
+    /// An SQL expression for the next transaction ID. It uses `age`, which measures the distance to the next
+    /// transaction ID without assigning an ID.
     private static let nextXID = """
         (select x::text::bigint + age(x::xid) from pg_snapshot_xmax(pg_current_snapshot()) x)
         """
@@ -128,7 +145,9 @@ public final class CancelAudit {
         where pg_xact_status(x::text::xid8) = 'committed' limit 10000
         """
 
-    /// The next ID is read first: a transaction with a lower one is over, or shows up with its backend.
+    /// Reads a snapshot of the primary. The next transaction ID is read before the backends, so that no
+    /// transaction is missed: a transaction with a lower ID has either finished, or appears in the list of
+    /// backends.
     @Sendable static func readMark(_ line: ClientFinder.Line) throws(PostgresError) -> Mark {
         let row = try line.query("select \(nextXID), \(prepared)").first ?? [nil, nil]
         return Mark(nextXID: row[0] ?? "", prepared: row[1], backends: try readBackends(line))
@@ -147,9 +166,12 @@ public final class CancelAudit {
         return found
     }
 
-    /// The backends are read first: a commit that they no longer show is among the committed IDs by then.
+    /// Compares the current backends with `mark`, and returns the sessions that the cancel may have affected.
     ///
-    /// - Parameter first: the backends just after the signal.
+    /// The backends are read before the committed transaction IDs, so that no commit is missed: a committed
+    /// transaction that has left the list of backends is among those IDs by then.
+    ///
+    /// - Parameter first: The backends as they were just after the cancel signal.
     static func compare(
         _ mark: Mark, _ first: [String: Backend], _ line: ClientFinder.Line
     ) throws(PostgresError) -> Finding {
@@ -159,7 +181,9 @@ public final class CancelAudit {
             $0[0].flatMap { UInt32($0) }
         }
         let writers = mark.backends.filter { $1.xid != nil && now[$0]?.xid != $1.xid }
-        // Postgres does not record who began and committed a transaction, or who finished a prepared one.
+        // Postgres does not record which session ran a transaction that began and committed after the mark,
+        // nor which session finished a prepared transaction. In either case, every session that ran anything
+        // counts as a possible writer.
         var hasUnknownWriter = committed.contains { !($0.map(open.contains) ?? false) }
         if let before = mark.prepared, !hasUnknownWriter {
             let after = try line.query("select \(prepared)").value
@@ -169,7 +193,8 @@ public final class CancelAudit {
         for (pid, before) in mark.backends {
             let hasRun = !before.isIdle || now[pid] != before
             if writers[pid] != nil || hasUnknownWriter && hasRun { finding.committed.insert(before.port) }
-            // A statement that began after the signal checks for a cancel before it does anything.
+            // A statement that began after the signal is safe, because the backend checks for a cancel before
+            // it runs the statement.
             guard let backend = now[pid], let earlier = first[pid], !earlier.isIdle else { continue }
             if !backend.isIdle, !backend.isAsleep, backend.queryStart == earlier.queryStart {
                 finding.running.insert(before.port)

@@ -1,8 +1,10 @@
 public import Platform
 
-/// Finds out where the client of a server process comes from.
+/// Looks up information about clients in the local Postgres: the client address of a backend, the list of
+/// sessions, and a role's SCRAM keys. The queries run on a worker thread, so that they never block the event
+/// loop.
 public final class ClientFinder {
-    /// The time for one answer, including a new session.
+    /// The timeout for one query, including the time to open a new session.
     private static let budget = Duration.seconds(1)
 
     private let line: Line
@@ -12,7 +14,10 @@ public final class ClientFinder {
     private var hangUp: TimerID?
     private var warning = ThrottledWarning()
 
-    /// - Parameter rest: how long a session is kept after a question: one cancel is often followed by more.
+    /// Creates the finder and its worker thread.
+    ///
+    /// - Parameter rest: How long the session stays open after the last query. It is kept because one cancel
+    ///   request is often followed by more.
     public init(instance: PostgresInstance, loop: EventLoop, rest: Duration = .seconds(10))
         throws(SystemError)
     {
@@ -21,18 +26,24 @@ public final class ClientFinder {
         (self.loop, self.rest) = (loop, rest)
     }
 
-    /// - Parameter found: called on the loop with the client's address and port as Postgres sees them, or
-    ///   nil when the process has no client over TCP; never when Postgres does not say in time.
+    /// Looks up the address of the client that is connected to the backend with the PID `process`.
+    ///
+    /// - Parameter found: Called on the event loop with the client's address and port as Postgres sees them,
+    ///   or with nil if the backend has no TCP client. It is never called if Postgres does not answer in
+    ///   time.
     public func find(_ process: Int32, _ found: @escaping (SocketAddress?) -> Void) {
         run({ line throws(PostgresError) in try line.client(of: process) }) { client in
             if let client { found(client) }
         }
     }
 
+    /// Looks up the keys of a role's SCRAM password.
+    ///
     /// - Parameters:
-    ///   - role: its name in hexadecimal, since a client sends it in no known encoding.
-    ///   - found: called on the loop with `StoredKey:ServerKey`, or nil when the role has no SCRAM password;
-    ///     never when Postgres does not say in time.
+    ///   - role: The bytes of the role's name in hexadecimal, because the encoding in which a client sends
+    ///     the name is unknown.
+    ///   - found: Called on the event loop with `StoredKey:ServerKey`, or with nil if the role has no SCRAM
+    ///     password. It is never called if Postgres does not answer in time.
     public func findVerifier(of role: String, _ found: @escaping (String?) -> Void) {
         let question = """
             select split_part(rolpassword, '$', 3) from pg_authid where rolpassword like 'SCRAM-SHA-256$%'
@@ -43,7 +54,7 @@ public final class ClientFinder {
         }
     }
 
-    /// A client's session.
+    /// One client session, as shown by `pg_stat_activity`.
     public struct Backend: Hashable, Sendable {
         public let pid: Int32
         public let user: String
@@ -51,20 +62,23 @@ public final class ClientFinder {
         public let application: String
         public let state: String
         public let usesTLS: Bool
-        /// Nil on the unix socket.
+        /// The client's address and port; nil if the client is connected over the Unix socket.
         public let client: SocketAddress?
     }
 
-    /// Lists the clients' sessions in the order of their processes, without those of the agent.
+    /// Lists up to `limit` client sessions whose PID is greater than `process`, in the order of their PIDs.
+    /// The agent's own sessions are left out.
     ///
-    /// - Parameter found: called on the loop; with nil when Postgres does not answer in time.
+    /// - Parameter found: Called on the event loop with the sessions, or with nil if Postgres does not answer
+    ///   in time.
     public func list(after process: Int32, limit: Int, _ found: @escaping ([Backend]?) -> Void) {
         run({ line throws(PostgresError) in try line.backends(after: process, limit: limit) }, found)
     }
 
-    /// Runs `job` on the worker's thread.
+    /// Runs `job` on the worker thread, with the shared Postgres session.
     ///
-    /// - Parameter done: called on the loop; with nil when Postgres does not answer in time.
+    /// - Parameter done: Called on the event loop with the job's result, or with nil if the job fails or
+    ///   Postgres does not answer in time.
     func run<Answer: Sendable>(
         _ job: @escaping @Sendable (Line) throws(PostgresError) -> Answer, _ done: @escaping (Answer?) -> Void
     ) {
@@ -91,14 +105,16 @@ public final class ClientFinder {
         }
         if let hangUp { loop.cancel(hangUp) }
         hangUp = loop.after(rest) { [weak self] in
-            // If the job is refused, other queries are queued, and they restart the timer.
+            // An error can be ignored. It means that the worker's queue is full of other queries, and each
+            // query restarts this timer.
             try? self?.worker.submit({ line.hangUp() }, then: {})
         }
     }
 
-    /// One session for all questions: cancels need no password, and each would cost the server a process.
+    /// The Postgres session that all lookups share. Anybody can send cancel requests without a password, so a
+    /// new session for each lookup would let a stranger make the server start many processes.
     ///
-    /// `@unchecked Sendable`: used on the worker's thread only.
+    /// The class is `@unchecked Sendable` because only the worker thread uses it.
     final class Line: @unchecked Sendable {
         private static let question = """
             select host(client_addr), client_port from pg_stat_activity where pid = $1
@@ -132,7 +148,8 @@ public final class ClientFinder {
 
         func query(_ statement: String, _ values: [String?] = []) throws(PostgresError) -> Connection.Rows {
             let deadline = Deadline.after(ClientFinder.budget)
-            // The server may have ended the session since. Then a new session is used.
+            // The server may have terminated the kept session since its last use, so a failed query is
+            // retried in a new session.
             if let rows = try? session?.query(statement, values, until: deadline) { return rows }
             session = nil
             let new = try instance.openSession(until: deadline)

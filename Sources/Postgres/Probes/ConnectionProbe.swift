@@ -1,31 +1,40 @@
 public import Platform
 
-/// Opens a new session over the unix socket now and then, as the agent's own role, for which connections are
-/// reserved. A hung postmaster fails this probe even while existing sessions go on.
+/// Tests at regular intervals whether Postgres still answers new connections. This detects a hung postmaster
+/// even while existing sessions keep working.
+///
+/// The probe connects over the Unix socket as the agent's own role, which may use the connection slots that
+/// are reserved for superusers.
 public final class ConnectionProbe: Sendable {
     /// The time between the starts of two probes.
     public static let interval = Duration.seconds(3)
-    /// A probe is waited for as long as it takes; the server's own time for logging in ends it.
+    /// A timeout that in practice never expires. A probe waits until Postgres answers, or until the server's
+    /// own login timeout closes the connection.
     private static let untilItEnds = Duration.seconds(10 * 365 * 86400)
-    /// Queries in a new backend cost more than the login. While all is well, one probe in so many asks.
+    /// While no problem is known, only one in this many probes runs queries, and the others only log in.
+    /// Queries in a new backend cost more than the login itself.
     private static let queryTurns = 4
 
+    /// The result of the probes so far.
     public struct Finding: Hashable, Sendable {
-        /// When the newest probe that was answered, let in or refused, had begun.
+        /// The start time of the latest probe that Postgres answered, whether it accepted or refused the
+        /// login. The value is nil until a probe has been answered.
         public var passedAt: Instant?
-        /// What the operator should repair. It is nil until two probes in a row have failed, because Postgres
-        /// may just be stopping.
+        /// A message that tells the operator what to repair. It is nil until two probes in a row have found a
+        /// problem, because a single failure may only mean that Postgres is stopping.
         public var advice: String?
-        /// Postgres's message about a missing or corrupt file, likewise only after two probes.
+        /// Postgres's error message about a missing or corrupt file. It is nil unless the latest probe got
+        /// such an error and the probe before it also found a problem.
         public var damage: String?
         public var sessions: Int?
         fileprivate var lastFault: String?
-        /// How many probes only log in before the next one that queries.
+        /// The number of login-only probes that remain before the next probe that runs queries.
         fileprivate var plainTurns = 0
     }
 
     private let instance: PostgresInstance
-    /// Wanted while a Postgres runs.
+    /// The thread that runs the probe. The caller turns probing on with `want(true)` while Postgres is
+    /// running.
     public let thread: ProbeThread<Finding>
 
     public init(instance: PostgresInstance) throws(SystemError) {
@@ -33,7 +42,7 @@ public final class ConnectionProbe: Sendable {
         thread = try ProbeThread(every: Self.interval, Finding())
     }
 
-    /// Starts the thread; called once.
+    /// Starts the probe's thread. Call this method only once.
     public func start() throws(SystemError) {
         try thread.start(name: "pg-knock") { [self] isWanted, before in
             isWanted ? probe(before) : Finding(passedAt: before.passedAt)
@@ -53,8 +62,9 @@ public final class ConnectionProbe: Sendable {
             found.plainTurns = isPlain ? before.plainTurns - 1 : Self.queryTurns - 1
             fault = isPlain ? nil : try examine(session, counting: &found.sessions)
         } catch {
-            // Nothing answered. If the socket exists, its queue is full because the postmaster accepts no
-            // connections.
+            // An error without a SQLSTATE means that Postgres did not answer. If the socket exists, its queue
+            // is full because the postmaster has stopped accepting connections. The probe has then not
+            // passed, so `passedAt` keeps its old value.
             if error.state == nil, Files.exists(socket) { return found }
             fault = advice(on: error)
             if error.isDamage { damage = error.message }
@@ -66,7 +76,10 @@ public final class ConnectionProbe: Sendable {
         return found
     }
 
-    /// - Returns: what the operator should repair; nil when nothing.
+    /// Counts the sessions, checks the connection slots and the configuration files, and refreshes the cache
+    /// of database names.
+    ///
+    /// - Returns: A message that tells the operator what to repair, or nil if there is no problem.
     private func examine(_ session: Connection, counting sessions: inout Int?) throws(PostgresError)
         -> String?
     {
@@ -76,7 +89,8 @@ public final class ConnectionProbe: Sendable {
         return slots.first.flatMap(Self.exhaustion) ?? unread.value ?? rememberDatabases(session)
     }
 
-    /// - Returns: why it failed; nil when it did not.
+    /// Updates the files in which the agent caches the names of databases and superusers. Returns an error
+    /// message, or nil on success.
     private func rememberDatabases(_ session: Connection) -> String? {
         do {
             try AgentDatabase(instance: instance).remember(by: session, until: .after(Self.untilItEnds))
@@ -88,7 +102,8 @@ public final class ConnectionProbe: Sendable {
 
     private var socket: String { "\(instance.socketDirectory)/.s.PGSQL.\(instance.port)" }
 
-    /// How many sessions ordinary users have, and may have.
+    /// The query for the number of client sessions, and the number of connection slots that are available to
+    /// ordinary users.
     static let slots = """
         select count(*), current_setting('max_connections')::int
                - current_setting('superuser_reserved_connections')::int
@@ -106,7 +121,8 @@ public final class ConnectionProbe: Sendable {
             + "max_connections"
     }
 
-    /// Advice for a Postgres that answers with an error; nil for errors that pass by themselves.
+    /// Returns advice for the operator after a failed probe. Returns nil for errors that go away by
+    /// themselves, such as those of a server that is starting or stopping.
     func advice(on error: PostgresError) -> String? {
         guard let state = error.state else {
             return "the socket \(socket) is gone, so local connections fail: restart Postgres"

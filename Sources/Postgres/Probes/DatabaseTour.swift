@@ -1,17 +1,22 @@
 internal import Platform
 
-/// Visits databases one at a time for as long as there is time. The next tour resumes where this one ends.
+/// Visits databases in round-robin order, within a time limit. Each call of `run` starts with the databases
+/// that earlier calls did not reach, so that every database is visited eventually.
 struct DatabaseTour {
-    /// The databases that were visited since all had their turn.
+    /// The databases that have been visited in the current cycle. The set is cleared when all databases have
+    /// been visited.
     private var visited: Set<String> = []
 
-    /// The names, with those first whose turn is still to come.
+    /// Returns `names` reordered so that the databases that have not been visited in the current cycle come
+    /// first.
     func inTurn(_ names: [String]) -> [String] {
         names.filter { !visited.contains($0) } + names.filter(visited.contains)
     }
 
-    /// - Parameter visit: returns whether the tour goes on.
-    /// - Returns: the wanted databases that were not reached.
+    /// Calls `visit` for each database for which `isWanted` returns true, until the deadline passes.
+    ///
+    /// - Parameter visit: Takes a database name, and returns whether to continue with the next database.
+    /// - Returns: The wanted databases that were not visited.
     @discardableResult
     mutating func run(
         _ names: [String], where isWanted: (String) -> Bool = { _ in true }, until deadline: Deadline,

@@ -1,34 +1,40 @@
 internal import Supervision
 
-/// What one statement tells of a running Postgres, whichever role it has.
+/// The status of a running Postgres, as returned by a single query that works on both a primary and a
+/// standby.
 ///
-/// One statement and not one for each role: each is a round trip, and the poller makes it every second.
+/// One query serves both roles because every further query would add a round trip, and the agent polls the
+/// status every second.
 struct Facts {
     var isRecovering: Bool
     var systemIdentifier: UInt64?
     var version: String?
-    /// The timeline of the last checkpoint, or on a standby of the last restart point.
+    /// The timeline of the last checkpoint. On a standby, it is the timeline of the last restartpoint.
     var checkpointTimeline: Timeline?
-    /// Where a primary's flushed WAL ends; nil on a standby.
+    /// The timeline and LSN up to which a primary has flushed its WAL; nil on a standby.
     var written: Position?
     var received: LSN?
     var replayed: LSN?
     var segmentBytes: UInt64
-    /// A standby's recovery has got to this timeline at least.
+    /// A lower bound for the timeline that a standby's recovery has reached.
     var recoveryTimeline: Timeline
-    /// The walreceiver, while it streams.
+    /// The upstream server (`host:port`) and the connection string of the walreceiver; nil unless the
+    /// walreceiver is streaming.
     var stream: (source: String, conninfo: String)?
-    /// When the settings were last loaded, as Postgres prints it.
+    /// The time at which Postgres last loaded its configuration files, as the text that `pg_conf_load_time()`
+    /// returns.
     var settingsLoaded: String?
-    /// Whether replay is paused; nil on a primary.
+    /// The result of `pg_get_wal_replay_pause_state()`, such as "not paused"; nil on a primary.
     var replayState: String?
-    /// A subscription commits without waiting for standbys.
+    /// Whether any logical replication subscription commits without waiting for the synchronous standbys.
     var hasWeakSubscriptions: Bool
-    /// A digest of a primary's logical slots; nil when it has none.
+    /// A digest that changes when a logical replication slot of the primary is created, dropped or advanced.
+    /// It is nil on a standby, and if there is no logical slot.
     var slotDigest: String?
     var properties: DataProperties
 
-    /// The functions that only a primary answers stand behind `case`: on a standby they are errors.
+    /// The status query. The functions that work only on a primary or only on a standby are inside `case`
+    /// expressions, because they raise an error in the other role.
     static let question = """
         select r.recovering, s.system_identifier, current_setting('server_version'), c.timeline_id,
                p.lsn, case when not r.recovering then left(pg_walfile_name(p.lsn), 8) end,
@@ -73,7 +79,8 @@ struct Facts {
         }
     }
 
-    /// "… application_name=matriarch:pg1:1 …" as the walreceiver shows its connection.
+    /// Extracts the application name from the walreceiver's connection string, which looks like "…
+    /// application_name=matriarch:pg1:1 …". Returns nil if the string has no application name.
     static func applicationName(_ conninfo: String) -> String? {
         conninfo.split(separator: " ").first { $0.hasPrefix("application_name=") }.map { pair in
             pair.dropFirst("application_name=".count).filter { $0 != "'" }

@@ -2,21 +2,29 @@ internal import Platform
 internal import Supervision
 internal import Synchronization
 
-/// Keeps `ApplicationFunctions` present and hidden in all databases of a primary. It runs on a thread of its
-/// own, so that no promotion waits for it. Each visit is a short session, because a session in a database
-/// delays `create database` from that template and `drop database`.
+/// Makes sure that every database on the primary has the function `matriarch.wait_for_lsn`, and that the
+/// function is *hidden*, which means that `pg_dump` leaves it out (see `ApplicationFunctions`).
+///
+/// The work runs on its own thread, so that it never delays a promotion. Each *visit* to a database uses a
+/// short session, because an open session blocks `drop database`, and blocks `create database` with that
+/// database as the template.
 struct FunctionUpkeep: Sendable {
     static let interval = Duration.seconds(10)
-    /// A round begins no further visit after this time. The next round continues with the other databases.
+    /// The time limit of one call of `round`. After this time no further visit begins, and the next call
+    /// continues with the remaining databases.
     private static let roundTime = Duration.seconds(2)
     private static let visitTime = Duration.seconds(10)
-    /// The least time between two visits of a database that is in order, or whose visit has failed.
+    /// The minimum time between two visits to the same database. It also applies after a failed visit, but
+    /// not while the database is empty or a major upgrade is being prepared.
     private static let pause = Duration.seconds(60)
-    /// This is held during a visit, so that no visit hides what `exposeForUpgrade` has exposed.
+    /// The lock that is held during each visit, so that a visit can't hide a function that `exposeForUpgrade`
+    /// has just exposed.
     private static let visiting = Mutex(())
 
+    /// The outcome of the last visit to one database.
     private struct Visit {
-        /// The database's count of written rows before the visit; nil if the visit failed or is not counted.
+        /// The number of rows that had been written in the database before the visit. It is nil if the visit
+        /// failed or was skipped, or if `track_counts` is off.
         var writes: String?
         var notBefore: Instant
         var failure: String?
@@ -24,13 +32,15 @@ struct FunctionUpkeep: Sendable {
 
     let instance: PostgresInstance
     private var tour = DatabaseTour()
-    /// The last visits, by the first column of `databasesQuery`.
+    /// The last visit to each database, keyed by the first column of `databasesQuery`.
     private var visits: [String: Visit] = [:]
     private var lastFailure: String?
 
     init(instance: PostgresInstance) { self.instance = instance }
 
-    /// The first column changes when the server restarts, and when a database is dropped and created again.
+    /// The query that returns a key, the name and the number of written rows for each database on a primary.
+    /// The key changes when the server restarts, and when a database is dropped and created again, so that
+    /// the database is then visited again.
     private static let databasesQuery = """
         select d.oid || ' ' || pg_postmaster_start_time(), d.datname,
                case when current_setting('track_counts')::boolean
@@ -40,7 +50,8 @@ struct FunctionUpkeep: Sendable {
         order by datistemplate desc, d.oid
         """
 
-    /// Visits the databases that are new, and those in which something was written since their last visit.
+    /// Visits the databases that are new, and the databases in which rows have been written since their last
+    /// visit.
     mutating func round() {
         do {
             try visitDueDatabases()
@@ -68,7 +79,8 @@ struct FunctionUpkeep: Sendable {
             guard let (name, writes) = due[key] else { return true }
             var visit = Visit(writes: writes, notBefore: .after(Self.pause))
             do {
-                // In the agent's own database the function shows that `template1` has it too.
+                // The function is not created here in the agent's own database. Its presence in that database
+                // tells the agent that `template1` has the function too.
                 let state = try reconcile(name, mayCreate: name != agentDatabase)
                 if state == nil { visit.writes = nil }
                 if state == nil || state == .empty { visit.notBefore = .zero }
@@ -83,7 +95,8 @@ struct FunctionUpkeep: Sendable {
     }
 
     private static func report(_ error: any Error, in database: String) {
-        // A stop of the server, or a user who drops or closes the database, needs no warning.
+        // The failure is logged without a warning if the server has stopped, or if a user has dropped the
+        // database or disallowed connections to it.
         let isGone = (error as? PostgresError).map {
             [.lost, .unreachable].contains($0.kind) || $0.state?.isClosedDatabase == true
                 || $0.state?.code.hasPrefix("57P") == true
@@ -95,7 +108,10 @@ struct FunctionUpkeep: Sendable {
             [("error", "\(error)")])
     }
 
-    /// - Returns: the state that was found; nil if a major upgrade is being prepared.
+    /// Creates, hides or exposes the function in one database, as its current state requires.
+    ///
+    /// - Returns: The state before any change, or nil if nothing was done because a major upgrade is being
+    ///   prepared.
     private func reconcile(_ database: String, mayCreate: Bool) throws -> ApplicationFunctions.State? {
         try Self.visiting.withLock { _ in
             let step = try UpgradeFiles(instance: instance).record()?.stage.step
@@ -112,12 +128,15 @@ struct FunctionUpkeep: Sendable {
         }
     }
 
-    /// pg_upgrade would leave the hidden objects behind, and fail on a view that calls the function. They
-    /// are hidden again when the upgrade has switched or was abandoned.
+    /// Makes the function and its schema visible to dumps in all databases, before a major upgrade.
+    /// `pg_upgrade` would not copy hidden objects, and would then fail on any view that calls the function.
+    /// Later visits hide the objects again, after the upgrade has switched to the new version or has been
+    /// abandoned.
     static func exposeForUpgrade(_ instance: PostgresInstance) throws {
         try visiting.withLock { _ in
             var done: Set<String> = []
-            // A database that is created meanwhile may be a copy of one that was still hidden.
+            // The databases are listed again until no new one appears. A database that was created in the
+            // meantime may be a copy of a template in which the function was still hidden.
             while case let left = try databases(of: instance).rows.filter({ !done.contains($0[0] ?? "") }),
                 !left.isEmpty
             {

@@ -2,11 +2,13 @@ public import Platform
 public import Supervision
 internal import Synchronization
 
-/// Reports the local LSN, and when it reaches a target. On a primary that is the end of the WAL, on a standby
-/// the replayed LSN.
+/// Reports the current LSN of the local Postgres, or waits until that LSN reaches a target. On a primary the
+/// LSN is the WAL insert position, and on a standby it is the replay position.
 ///
-/// One thread and one session serve all waiters, and both rest while there are none.
+/// One thread and one session serve all callers. While no caller is waiting, the thread sleeps and Postgres
+/// is not polled.
 public final class LSNWatch: Sendable {
+    /// A caller's request that has not been answered yet.
     private struct Wait: Sendable {
         let target: LSN?
         let deadline: Deadline
@@ -18,13 +20,14 @@ public final class LSNWatch: Sendable {
         var isStopped = false
     }
 
-    /// The time between two polls while a caller waits.
+    /// The time between two polls while at least one caller is waiting.
     private static let interval = Duration.milliseconds(10)
     private static let retry = Duration.milliseconds(200)
-    /// The pause after a failed poll, because a hung Postgres keeps every session that was tried.
+    /// The pause after a poll has timed out. Each new attempt opens another session, and a hung Postgres
+    /// would keep all these sessions open.
     private static let recovery = Duration.seconds(3)
     private static let budget = Duration.seconds(1)
-    /// A session is kept this long after its last use, because most callers ask again.
+    /// How long the session stays open after its last use. It is kept because most callers soon ask again.
     private static let rest = Duration.seconds(10)
     private static let stopped = WALAnswer.unknown("the agent is being stopped")
 
@@ -42,12 +45,12 @@ public final class LSNWatch: Sendable {
         bell = try MessageQueue(capacity: 1)
     }
 
-    /// Starts the thread; called once.
+    /// Starts the polling thread. Call this method only once.
     public func start() throws(SystemError) {
         try Thread.start(name: "pg-places") { [self] in run() }.detach()
     }
 
-    /// Answers everybody and ends the thread.
+    /// Stops the polling thread, and answers all waiting callers with `.unknown`.
     public func stop() {
         let left = state.withLock { state in
             state.isStopped = true
@@ -58,9 +61,12 @@ public final class LSNWatch: Sendable {
         for wait in left { wait.answer(Self.stopped) }
     }
 
+    /// Waits in the background until the local LSN reaches `target` or the deadline passes.
+    ///
     /// - Parameters:
-    ///   - target: nil asks for the current LSN.
-    ///   - answer: called once, on the thread of this watch, `budget` after the deadline at the latest.
+    ///   - target: The LSN to wait for, or nil to get the current LSN without waiting.
+    ///   - answer: Called exactly once, normally on the polling thread. The call comes no later than `budget`
+    ///     after the deadline.
     public func ask(_ target: LSN?, by deadline: Deadline, _ answer: @escaping @Sendable (WALAnswer) -> Void)
     {
         let isStopped = state.withLock { state in
@@ -69,7 +75,7 @@ public final class LSNWatch: Sendable {
             return state.isStopped
         }
         if isStopped { return answer(Self.stopped) }
-        // If the queue is full, a wake-up is pending already.
+        // The result is ignored, because a full queue means that a wake-up is already pending.
         _ = bell.push(true)
     }
 
@@ -90,7 +96,9 @@ public final class LSNWatch: Sendable {
         }
     }
 
-    /// - Returns: how long the next poll may wait.
+    /// Polls the LSN once, and answers the callers whose target or deadline has been reached.
+    ///
+    /// - Returns: The time to wait before the next poll.
     private func look(_ session: inout Connection?, _ failure: inout (text: String, until: Deadline)?)
         -> Duration
     {

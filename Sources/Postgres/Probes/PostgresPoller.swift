@@ -2,21 +2,23 @@ public import Platform
 public import Supervision
 internal import Synchronization
 
-/// Polls the local Postgres on a thread of its own and publishes every report.
+/// Polls the status of the local Postgres on its own thread, and publishes each report.
 ///
-/// All that decides, answers a check or prints a metric reads these reports; nobody asks Postgres on demand.
+/// The agent's decisions, health checks and metrics all read these reports, and do not query Postgres on
+/// demand.
 public final class PostgresPoller: Sendable {
-    /// The poll interval while nothing happens.
+    /// The normal poll interval.
     static let steady = Duration.seconds(1)
-    /// The poll interval after an operation and while Postgres starts. It grows with time.
+    /// The poll interval just after an operation on Postgres, and when Postgres begins to start. During a
+    /// long start, the interval grows towards `steady`.
     static let quick = Duration.milliseconds(50)
     static let quickAfterOrder = Duration.seconds(3)
-    /// The poll interval while a decision waits for what standbys acknowledge.
+    /// The poll interval while a decision of the agent is waiting for the standbys to acknowledge WAL.
     static let close = Duration.milliseconds(15)
 
     private let instance: PostgresInstance
     private let publish: @Sendable (PostgresReport) -> Void
-    /// A push to this queue ends the wait between polls.
+    /// A queue that is used as a wake-up signal. Pushing a value ends the poller's wait between two polls.
     private let bell: MessageQueue<Bool>
     private let quickUntil = Atomic(Instant.zero)
     private let isClose = Atomic<Bool>(false)
@@ -28,9 +30,12 @@ public final class PostgresPoller: Sendable {
     private let stopped = Atomic<Bool>(false)
     private let last = Mutex<PostgresReport?>(nil)
 
+    /// Creates a poller. Polling begins when `start` is called.
+    ///
     /// - Parameters:
-    ///   - tell: called on another thread with what was changed in a primary, for people.
-    ///   - publish: called on the poller's thread with each report.
+    ///   - tell: Called with a message for the operator when the agent has changed something on the primary,
+    ///     or has failed to. It is called on a background thread.
+    ///   - publish: Called on the poller's thread with each report.
     public init(
         instance: PostgresInstance, tell: @escaping @Sendable (String) -> Void = { Log.notice($0) },
         publish: @escaping @Sendable (PostgresReport) -> Void
@@ -42,7 +47,7 @@ public final class PostgresPoller: Sendable {
         bell = try MessageQueue(capacity: 1)
     }
 
-    /// Starts the thread; called once.
+    /// Starts the polling thread, and the thread for `FunctionUpkeep`. Call this method only once.
     public func start() throws(SystemError) {
         try functions.start(name: "pg-functions") { isPrimary, before in
             var upkeep = before
@@ -52,46 +57,51 @@ public final class PostgresPoller: Sendable {
         try Thread.start(name: "pg-poller") { [self] in run() }.detach()
     }
 
-    /// Ends the thread after its current poll.
+    /// Stops the polling thread after its current poll.
     public func stop() {
         stopped.store(true, ordering: .releasing)
         functions.stop()
         bell.close()
     }
 
-    /// Polls at once, and often for the next seconds, because something has just changed. Any thread may call
-    /// this.
+    /// Polls at once, and then at the `quick` interval for a few seconds. Call this method when the state of
+    /// Postgres has just been changed. Any thread may call it.
     public func hurry() {
         let until = Deadline.after(Self.quickAfterOrder)
         quickUntil.store(until, ordering: .releasing)
         lookOnce()
     }
 
-    /// Keeps to the steady interval while an operation runs that ends with a report. From any thread.
+    /// Sets whether extra polls are suppressed, so that the poller keeps to the `steady` interval. This is
+    /// used while an operation runs that delivers its own status report when it finishes. Any thread may call
+    /// this method.
     func yield(_ isWanted: Bool) { isYielding.store(isWanted, ordering: .releasing) }
 
-    /// Polls at once, and then as often as before. Any thread may call this.
+    /// Triggers one poll at once, without changing the poll interval. Any thread may call this method.
     public func lookOnce() {
-        // If the queue is full, a wake-up is pending already.
+        // The result is ignored, because a full queue means that a wake-up is already pending.
         _ = bell.push(true)
     }
 
-    /// Turns close polling on or off, for a decision that waits for standbys. Any thread may call this.
+    /// Turns polling at the very short interval `close` on or off. It is on while a decision is waiting for
+    /// the standbys to acknowledge WAL. Any thread may call this method.
     public func lookClosely(_ isWanted: Bool) {
         let was = isClose.exchange(isWanted, ordering: .acquiringAndReleasing)
         if isWanted, !was { lookOnce() }
     }
 
-    /// Whether acknowledged writes must survive a failover, those of subscriptions too. From any thread.
+    /// Sets whether the cluster uses synchronous replication. If so, the agent makes the commits of
+    /// subscriptions wait for the standbys too, so that they survive a failover. Any thread may call this
+    /// method.
     public func note(isQuorum: Bool) { self.isQuorum.store(isQuorum, ordering: .releasing) }
 
-    /// Whether the primary is about to stop for a switchover. From any thread.
+    /// Sets whether the primary is about to stop for a switchover. Any thread may call this method.
     public func note(expectsSwitchover isExpected: Bool) {
         let was = expectsSwitchover.exchange(isExpected, ordering: .acquiringAndReleasing)
         if isExpected, !was { lookOnce() }
     }
 
-    /// The report that was published last, if any was. From any thread.
+    /// The most recently published report; nil before the first report. Any thread may read this property.
     public var latest: PostgresReport? { last.withLock { $0 } }
 
     private func followAddresses() {
@@ -135,8 +145,9 @@ public final class PostgresPoller: Sendable {
 
     private var rest: Duration {
         if isClose.load(ordering: .acquiring) { return Self.close }
-        // A frozen standby that has replayed everything changes only by an operation, whose end hurries the
-        // poller again.
+        // A standby that is cut off from its upstream server and has replayed all its WAL changes only
+        // through an operation of the agent. Quick polls are not needed, because the end of that operation
+        // calls `hurry` again.
         if latest?.hasReplayedAll == true { return Self.steady }
         return quickUntil.load(ordering: .acquiring).isPast ? Self.steady : Self.quick
     }

@@ -1,13 +1,17 @@
 internal import Platform
 internal import Synchronization
 
-/// Undoes at a primary what users did there and what can't wait for the next order: a subscription that would
-/// lose rows in a failover, and a dropped database that the agent's sessions were in.
+/// Repairs two things on the primary that users can break and that can't wait until the agent next configures
+/// Postgres:
 ///
-/// It has a thread only while there is something to do. Neither the poller nor the opening of a primary waits
-/// for it, since a lock may hold it up.
+/// - It sets `synchronous_commit = on` for each subscription that would lose rows in a failover.
+/// - It creates a spare database for the agent's sessions if the usual database is no longer usable, for
+///   example because it was dropped.
+///
+/// A repair may have to wait for a lock. It therefore runs on a temporary thread, so that it delays neither
+/// the status poller nor the moment at which a new primary accepts writes.
 final class PrimaryUpkeep: Sendable {
-    /// The pause after a failed attempt.
+    /// The minimum time between a failed repair and the next attempt.
     private static let retry = Duration.seconds(5)
 
     private struct State {
@@ -20,15 +24,20 @@ final class PrimaryUpkeep: Sendable {
     private let tell: @Sendable (String) -> Void
     private let state = Mutex(State())
 
-    /// - Parameter tell: what was done or failed, for people; called on another thread.
+    /// Creates the object without starting any work.
+    ///
+    /// - Parameter tell: Called with a message for the operator about a repair or its failure. It is normally
+    ///   called on the repair thread.
     init(instance: PostgresInstance, tell: @escaping @Sendable (String) -> Void) {
         self.instance = instance
         self.tell = tell
     }
 
-    /// Begins a round, unless one runs.
+    /// Starts the repairs on a new thread. Does nothing if they are already running, or if the last attempt
+    /// failed less than `retry` ago.
     ///
-    /// - Parameter isQuorum: commits wait for standbys, and those of subscriptions shall as well.
+    /// - Parameter isQuorum: Whether the cluster uses synchronous replication. Subscriptions are changed only
+    ///   if it does.
     func begin(isQuorum: Bool) {
         let isDue = state.withLock { state in
             guard !state.isRunning, state.notBefore.isPast else { return false }
@@ -51,7 +60,7 @@ final class PrimaryUpkeep: Sendable {
         if isNews, let failure { tell(failure) }
     }
 
-    /// - Returns: the first failure.
+    /// Runs both repairs once. Returns a message that describes a failure, or nil if all succeeded.
     private func round(isQuorum: Bool) -> String? {
         do throws(PostgresError) {
             let session = try instance.openSession(until: deadline)
@@ -64,16 +73,20 @@ final class PrimaryUpkeep: Sendable {
 
     private var deadline: Deadline { Deadline.after(.seconds(10)) }
 
-    // MARK: subscriptions
+    // MARK: Subscriptions
 
-    /// Selects the quoted names and databases of such subscriptions. An apply worker tells its publisher that
-    /// a transaction is safe once its own commit returns, and by default that commit waits for no standby.
+    /// The query for the subscriptions whose commits do not wait for a standby. It returns each
+    /// subscription's quoted name and its database.
+    ///
+    /// An apply worker confirms a transaction to the publisher as soon as its own commit returns, and by
+    /// default that commit does not wait for a standby. A failover could then lose rows that the publisher
+    /// will not send again.
     static let weakSubscriptions = """
         select quote_ident(subname), datname from pg_subscription join pg_database d on d.oid = subdbid
         where \(SynchronousSettings.isUnsafe("subsynccommit"))
         """
 
-    /// - Returns: why it failed; nil when it did not.
+    /// Sets `synchronous_commit = on` for one subscription. Returns an error message, or nil on success.
     private func secure(_ subscription: String, in database: String) -> String? {
         let name = "subscription \(subscription) in database \(database)"
         var parameters = instance.localParameters

@@ -1,8 +1,10 @@
 internal import Platform
 internal import Synchronization
 
-/// One probe at regular times on a thread of its own. One that hangs is waited for and never doubled: nothing
-/// else in the agent waits with it.
+/// Runs a probe at regular intervals on its own thread, and keeps the latest result.
+///
+/// If a probe hangs, the thread waits for it and does not start a second one. Nothing else in the agent is
+/// blocked by the hanging probe.
 public final class ProbeThread<Finding: Sendable>: Sendable {
     private struct State {
         var finding: Finding
@@ -14,7 +16,7 @@ public final class ProbeThread<Finding: Sendable>: Sendable {
     private let interval: Duration
     private let wantedInterval: Duration
     private let state: Mutex<State>
-    /// A push to this queue ends the wait between probes.
+    /// A queue that is used as a wake-up signal. Pushing a value ends the wait between two probes.
     private let bell: MessageQueue<Bool>
 
     init(every interval: Duration, whileWanted: Duration? = nil, _ finding: Finding) throws(SystemError) {
@@ -24,10 +26,11 @@ public final class ProbeThread<Finding: Sendable>: Sendable {
         bell = try MessageQueue(capacity: 1)
     }
 
-    /// Starts the thread; called once.
+    /// Starts the thread. Call this method only once.
     ///
-    /// - Parameter probe: one probe, told whether it is wanted to do all that it can, and what was found
-    ///   before.
+    /// - Parameter probe: Runs one probe and returns its result. It receives the value that was last passed
+    ///   to `want`, and the previous result. It is called even while the probe is not wanted, and may then
+    ///   skip some or all of its work.
     func start(
         name: String, _ probe: @escaping @Sendable (_ isWanted: Bool, Finding) -> Finding
     ) throws(SystemError) {
@@ -49,13 +52,14 @@ public final class ProbeThread<Finding: Sendable>: Sendable {
         }.detach()
     }
 
-    /// Ends the thread after its current probe.
+    /// Stops the thread after the current probe has finished.
     func stop() {
         state.withLock { $0.isStopped = true }
         bell.close()
     }
 
-    /// Whether there is something to probe. From any thread.
+    /// Sets whether there is anything to probe, for example because Postgres is running. A change triggers a
+    /// probe at once. Any thread may call this method.
     public func want(_ isWanted: Bool) {
         let isNew = state.withLock { state in
             defer { state.isWanted = isWanted }
@@ -64,13 +68,15 @@ public final class ProbeThread<Finding: Sendable>: Sendable {
         if isNew { wake() }
     }
 
-    /// Ends the wait for the next probe. From any thread.
+    /// Makes the thread run the next probe without waiting for the interval. Any thread may call this method.
     public func wake() {
-        // If the queue is full, a wake-up is pending already.
+        // The result is ignored, because a full queue means that a wake-up is already pending.
         _ = bell.push(true)
     }
 
-    /// What the newest probe that ended found, and whether one should end by and by. From any thread.
+    /// The result of the latest finished probe, and whether a new result is expected. A result is expected
+    /// while the probe is wanted, and while a wanted probe is still running. Any thread may read this
+    /// property.
     public var now: (finding: Finding, isExpected: Bool) {
         state.withLock { ($0.finding, $0.isWanted || $0.isUnderWay) }
     }

@@ -1,17 +1,20 @@
 internal import Platform
 internal import Supervision
 
-/// Notices from outside that a startup process gets no further because it has replayed all WAL.
+/// Detects that a standby has replayed all the WAL that it has, by watching the title and the state of its
+/// startup process in the operating system.
 ///
-/// Where the WAL ends with a partial record, Postgres reads that part again and again, and rests only for
-/// what is left of `wal_retrieve_retry_interval`: after a long part, or on a busy machine, not at all.
+/// The process's wait event is not always enough. If the WAL ends with a partial record, Postgres reads that
+/// record again and again, and sleeps only for the rest of `wal_retrieve_retry_interval`. If the record is
+/// long or the machine is busy, the process never sleeps at all.
 struct ReplayWatch {
-    /// The time since it last got further.
+    /// The observations of the startup process since replay last made progress.
     struct Standstill {
         private static let timeout = Duration.seconds(5)
         private static let leastSleeps = 5
-        /// The first return may have begun before the watch, and the last may have come after the LSNs were
-        /// read.
+        /// How often the process must go back to an earlier segment before that proves a loop. Two times are
+        /// not enough: the first attempt may have begun before the observation did, and the last may have
+        /// come after the LSNs were read.
         private static let leastReturns = 3
 
         fileprivate let process: ProcessTable.Entry.Name
@@ -19,16 +22,20 @@ struct ReplayWatch {
         fileprivate let furthest: Substring
         fileprivate var latest: Substring
         fileprivate let since = BootClock.now()
-        /// How often the process was seen asleep. A process that replays is computing or waiting for the
-        /// disk.
+        /// The number of polls that found the process sleeping. A process that is replaying WAL is either
+        /// running or waiting for the disk.
         fileprivate var sleeps = 0
-        /// How often it has gone back to an earlier segment, which it does when a record can't be read.
+        /// The number of times that the process went back to an earlier WAL segment. It does so when it can't
+        /// read a complete record.
         fileprivate var returns = 0
 
-        /// If LSNs were given, this proves that no whole record follows them.
+        /// Whether the process keeps rereading the same WAL. If the caller of `look` passed LSNs, this proves
+        /// that no complete record follows those LSNs.
         var goesInCircles: Bool { returns >= Self.leastReturns }
 
-        /// This is a guess. A wrong one costs only a restart, since `ClosedStandby.read` proves the end.
+        /// Whether replay appears to have reached the end of the WAL. This is only a guess. A wrong guess
+        /// costs no more than a restart of Postgres, because `ClosedStandby.read` then determines the true
+        /// end.
         var seemsFinal: Bool {
             (goesInCircles || sleeps >= Self.leastSleeps) && since.elapsed >= Self.timeout
         }
@@ -36,9 +43,12 @@ struct ReplayWatch {
 
     private var standstill: Standstill?
 
-    /// - Parameter lsns: the received and replayed LSNs that Postgres has just reported, if it can be
-    ///   queried.
-    /// - Returns: nil when replay has advanced since the last poll, or has not begun.
+    /// Observes the startup process once.
+    ///
+    /// - Parameter lsns: The received and replayed LSNs that Postgres has just reported. The array is empty
+    ///   if Postgres can't be queried.
+    /// - Returns: The observations since replay last made progress. The result is nil if replay has advanced
+    ///   since the previous call, or has not begun.
     mutating func look(at postmaster: Postmaster, lsns: [LSN?] = []) -> Standstill? {
         guard let process = try? postmaster.startup(), let segment = Self.segment(of: process.pid) else {
             standstill = nil
@@ -57,8 +67,9 @@ struct ReplayWatch {
         return known
     }
 
-    /// The segment that the process reads or needs, from its title and without the timeline. It is nil before
-    /// replay, while the process syncs the data directory.
+    /// Returns the name of the WAL segment that the startup process is reading or waiting for, without the
+    /// timeline prefix. The name is taken from the process title. The result is nil before replay begins,
+    /// while the process is still syncing the data directory.
     static func segment(of startup: Int32) -> Substring? {
         let words = ProcessTable.title(of: startup).split(separator: " ")
         return words.last { $0.utf8.count == 24 && $0.allSatisfy(\.isHexDigit) }?.dropFirst(8)

@@ -1,8 +1,10 @@
 public import Platform
 public import Supervision
 
-/// Finds the fullest of the disks with the data, the WAL and the tablespaces. It has a thread of its own, so
-/// that a tablespace that hangs does not pass for a WAL disk that does.
+/// Measures the disk usage of the data directory, the WAL and the tablespaces, and reports the fullest disk.
+///
+/// This probe does not share a thread with `StorageProbe`, which tests the WAL disk. Otherwise a hanging
+/// tablespace would be mistaken for a hanging WAL disk.
 public final class SpaceProbe: Sendable {
     private struct Finding {
         let takenAt = BootClock.now()
@@ -17,18 +19,21 @@ public final class SpaceProbe: Sendable {
         thread = try ProbeThread(every: .seconds(1), whileWanted: .milliseconds(100), Finding())
     }
 
-    /// Starts the thread, which ends with the process; called once.
+    /// Starts the probe's thread, which runs until the process exits. Call this method only once.
     public func start() throws(SystemError) {
         try thread.start(name: "space-probe") { [instance] _, _ in Finding(disks: Self.disks(of: instance)) }
     }
 
-    /// Whether to probe more often, because little space is left. From any thread.
+    /// Sets whether to measure every 100 ms instead of every second, because little space is left. Any thread
+    /// may call this method.
     public func hurry(_ isHurried: Bool) { thread.want(isHurried) }
 
-    /// Nil while there is no data directory. Any thread may read this.
+    /// The usage of the disk that is fullest by percentage; nil while there is no data directory. Any thread
+    /// may read this property.
     public var fullest: DiskUse? { thread.now.finding.disks.max { $0.percent < $1.percent } }
 
-    /// The free space for WAL; nil if the figure is so old that `StorageProbe` has a newer one.
+    /// The free space on the WAL disk, in bytes. It is nil if the measurement is missing or older than
+    /// `StorageProbe.interval`. The caller should then use the newer value from `StorageProbe`.
     public var walFreeBytes: UInt64? {
         let found = thread.now.finding
         guard found.takenAt.elapsed < StorageProbe.interval else { return nil }
@@ -37,7 +42,8 @@ public final class SpaceProbe: Sendable {
 
     private static func disks(of instance: PostgresInstance) -> [DiskUse] {
         let holdsReplacedData = Files.exists(instance.previousDirectory)
-        // A directory is missing while a clone or a rewind replaces it.
+        // A directory that can't be measured is skipped, because it is missing while a clone or a rewind
+        // replaces it.
         return instance.dataPaths.compactMap { path in
             guard let space = try? Files.space(at: path) else { return nil }
             var disk = DiskUse(path: path, usedBytes: space.used, freeBytes: space.free)
@@ -49,7 +55,8 @@ public final class SpaceProbe: Sendable {
 }
 
 extension PostgresInstance {
-    /// The directories of the data, the WAL and the tablespaces, as far as they can be found.
+    /// The paths of the data directory, the WAL directory and the tablespaces. The tablespaces are left out
+    /// if they can't be listed.
     var dataPaths: [String] {
         [dataDirectory, data("pg_wal")] + ((try? Tablespace.linked(from: dataDirectory)) ?? []).map(\.path)
     }

@@ -2,54 +2,66 @@ public import Platform
 internal import Supervision
 internal import Synchronization
 
-/// Asks the local Postgres a fixed list of questions now and then, on a thread and a session of its own, so
-/// that checks and metrics need not ask anybody.
+/// Runs a fixed list of queries on the local Postgres at regular intervals, and publishes the results. Health
+/// checks and metrics read these results, so they never have to query Postgres themselves. The sampler has
+/// its own thread and its own session.
 public final class StatisticsSampler: Sendable {
     /// The time between the starts of two samples.
     static let interval = Duration.seconds(10)
-    /// The interval while Postgres is not up.
+    /// The time between two attempts while Postgres is not running.
     static let retryInterval = Duration.seconds(1)
-    /// The `statement_timeout` of one question.
+    /// The `statement_timeout` for each query.
     static let budget = Duration.seconds(5)
-    /// Giving up before Postgres does would lose the session, and the answers to all questions with it.
+    /// The client-side timeout for each query. It is longer than `statement_timeout`, because a client-side
+    /// timeout breaks the session and so loses the results of all queries in the sample.
     private static let timeout = budget + .seconds(2)
-    /// A costly question rests so many times as long as it took: sizes of many tables take seconds.
+    /// The result of a costly query is reused for this many times as long as the query took. For example,
+    /// measuring the sizes of many tables takes seconds.
     private static let restsForEach: Int64 = 100
-    /// While nobody reads the answers, those rest longer, and so do answers about many databases.
+    /// While nobody reads the metrics, a result is reused for `idleRestsForEach` times as long as its query
+    /// took. This applies to costly queries, and to results with more than `manyRows` rows, such as those
+    /// about many databases.
     private static let (idleRestsForEach, manyRows): (Int64, Int) = (2000, 200)
-    /// The time after which a reader counts as gone, and the longest rest for that reason.
+    /// The time since the last read of the metrics after which the sampler assumes that nobody reads them. It
+    /// is also the longest time for which a result is reused for that reason.
     private static let idleTime = Duration.seconds(600)
 
+    /// One query that the sampler runs.
     public struct Question: Sendable {
         let statement: String
         let isCostly: Bool
 
+        /// Creates a query for the sampler.
+        ///
         /// - Parameters:
-        ///   - statement: it only reads, on a primary and a standby alike.
-        ///   - isCostly: its last answer may stand in for minutes.
+        ///   - statement: A read-only SQL statement that works on both a primary and a standby.
+        ///   - isCostly: Whether the query is expensive. If so, its last result may be reused for minutes.
         public init(_ statement: String, isCostly: Bool = false) {
             self.statement = statement
             self.isCostly = isCostly
         }
     }
 
-    /// What the sampler's thread keeps between two samples.
+    /// The state that the sampler's thread keeps between two samples.
     struct Memory {
         fileprivate var session: Connection?
-        /// The answers that may stand in for the next, by their statements.
+        /// The results that may be reused in later samples, with the time at which each was read. The key is
+        /// the SQL text.
         fileprivate var answers: [String: (answer: Answer, at: Instant)] = [:]
         fileprivate var warning = ThrottledWarning()
     }
 
+    /// The rows that one query returned, and the time that the query took.
     public struct Answer: Sendable {
         public var rows: [[String?]]
         public var took: Duration
     }
 
+    /// The outcome of running all queries once.
     public enum Sample: Sendable {
-        /// An answer for each question, in their order.
+        /// The result of each query, in the order of the queries.
         case answers([Answer])
-        /// Why there are none.
+        /// Postgres could not be queried. The value is the error message.
         case failed(String)
         case notRunning
     }
@@ -60,10 +72,12 @@ public final class StatisticsSampler: Sendable {
     private let publish: @Sendable (Sample) -> Void
     private let readAt = Mutex<Instant?>(nil)
 
+    /// Creates a sampler. No query runs until `start` is called.
+    ///
     /// - Parameters:
-    ///   - questions: for a major version of Postgres.
-    ///   - poller: tells whether there is anybody to ask.
-    ///   - publish: called on the sampler's thread with each sample.
+    ///   - questions: Returns the queries for a given major version of Postgres.
+    ///   - poller: The status poller, whose latest report shows whether Postgres accepts queries.
+    ///   - publish: Called on the sampler's thread with each sample.
     public init(
         instance: PostgresInstance, questions: @escaping @Sendable (Int) -> [Question],
         poller: PostgresPoller,
@@ -75,12 +89,13 @@ public final class StatisticsSampler: Sendable {
         self.publish = publish
     }
 
-    /// Starts the thread, which ends with the process; called once.
+    /// Starts the sampler's thread, which runs until the process exits. Call this method only once.
     public func start() throws(SystemError) {
         try Thread.start(name: "pg-statistics") { [self] in run() }.detach()
     }
 
-    /// Somebody reads all the answers. From any thread.
+    /// Records that a client has just read the metrics, so that the sampler keeps the results fresh. Any
+    /// thread may call this method.
     public func noteReader() { readAt.withLock { $0 = BootClock.now() } }
 
     private func rest(after answer: Answer, to question: Question) -> Duration {
@@ -111,7 +126,8 @@ public final class StatisticsSampler: Sendable {
             return .answers(try ask(&memory))
         } catch {
             memory.session = nil
-            // An old session may have ended with its Postgres: only a new one tells.
+            // A kept session may have failed only because Postgres was restarted. In that case the queries
+            // are retried once in a new session.
             guard isOld else { return .failed(error.description) }
         }
         do { return .answers(try ask(&memory)) } catch {
@@ -145,7 +161,8 @@ public final class StatisticsSampler: Sendable {
         let began = BootClock.now()
         var rows: [[String?]] = []
         do { rows = try session.query(question.statement, until: .after(Self.timeout)).cells } catch {
-            // One that takes too long must not cost the others.
+            // If the server reports an error for one query, such as a timeout, that query gets an empty
+            // result and the other queries still run.
             guard case .server = error.kind, !session.isBroken else { throw error }
             warning.log("some metrics are missing", [("error", error.description)])
         }

@@ -2,23 +2,27 @@ internal import Consensus
 internal import Platform
 internal import Supervision
 
-/// Queries the state of the local Postgres and builds a report. It keeps its session between queries.
+/// Determines the state of the local Postgres and builds a `PostgresReport`. It keeps its session between
+/// queries. This class is not thread-safe, so each thread needs its own instance.
 ///
-/// This class is not thread-safe: each thread that queries has its own.
+/// The *gate* is a file that a standby's walreceiver needs in order to connect. The agent *closes* the gate
+/// by removing that file, so that the standby receives no more WAL.
 final class StatusQuery {
     private let instance: PostgresInstance
     private let options: [String]
     private let gate: Gate
     private var session: Connection?
-    /// A session whose query has timed out. An overloaded Postgres answers there sooner than to a new login.
+    /// A session whose query has timed out. It is kept because an overloaded Postgres answers in an existing
+    /// session sooner than it accepts a new login.
     private var lateSession: Connection?
-    /// The postmaster that the session belongs to: another one's sessions are gone.
+    /// The postmaster that `session` belongs to. If the postmaster changes, the session no longer exists.
     private var served: (postmaster: Postmaster, handle: ProcessHandle?)?
     private var checkedVersion: Files.Stamp?
     private var control: (stamp: Files.Stamp, programs: String, data: ControlData)?
     private var listed: (stamp: Files.Stamp, timelines: [Timeline])?
     private var unansweredSince: Instant?
-    /// Until then, a Postgres that has refused a session as starting or stopping is not asked again.
+    /// After Postgres has refused a login because it is starting or stopping, the agent makes no new login
+    /// until this time, unless `postmaster.pid` shows that the server is ready.
     private var refusesUntil = Deadline.zero
     private var last: PostgresReport?
     private var version: String?
@@ -26,7 +30,8 @@ final class StatusQuery {
     private var tls: TLSWatch
     private var tuning = TuningWatch()
     private var replayWatch = ReplayWatch()
-    /// Whether the last query found a primary with work for `PrimaryUpkeep`.
+    /// What the last query found for `PrimaryUpkeep` to repair on a primary: the agent's usual database is
+    /// unavailable, or a subscription commits without waiting for standbys.
     private(set) var upkeep = (isBorrowing: false, hasWeakSubscriptions: false)
     private var refusalWarning = ThrottledWarning()
     private var silenceWarning = ThrottledWarning()
@@ -34,9 +39,9 @@ final class StatusQuery {
     private var pauseWarning = ThrottledWarning()
     private var filesWarning = ThrottledWarning()
 
-    /// The time for one query, including a new session.
+    /// The timeout for one status check, including the time to open a new session.
     static let budget = Duration.seconds(2)
-    /// Without an answer for so long Postgres is unresponsive.
+    /// Postgres is reported as unresponsive if it has not answered for this long.
     static let timeout = Duration.seconds(5)
 
     init(_ instance: PostgresInstance, options: [String] = []) {
@@ -45,22 +50,23 @@ final class StatusQuery {
         tls = TLSWatch(instance)
     }
 
-    /// Takes one report. It is nil when Postgres did not answer, but has not been silent for long enough to
-    /// count as unresponsive.
+    /// Returns a report on the current state of Postgres. Returns nil if Postgres did not answer, but has not
+    /// been silent for long enough to count as unresponsive.
     ///
-    /// The report is dated from its beginning. A slow one would otherwise replace the report of an operation
-    /// that has ended meanwhile, with facts from before that end.
+    /// The report's timestamp is the time at which the check began. Otherwise a slow check could replace the
+    /// report of an operation that finished meanwhile with facts from before that operation.
     func look() -> PostgresReport? {
         let report = lookOnce()
-        // An operation may have exchanged the files between two of the readings.
+        // A report of unusable data is checked again, because an operation may have replaced the files while
+        // they were being read.
         return report?.unusable == nil ? report : lookOnce()
     }
 
     private func lookOnce() -> PostgresReport? {
         let began = Self.now
         upkeep = (false, false)
-        // This is read first: the stage changes before the data does, and the servers of pg_upgrade are not
-        // this member's Postgres.
+        // The upgrade record is read first, because a major upgrade changes its stage before it changes the
+        // data. The servers that pg_upgrade starts must not be reported as this member's Postgres.
         let upgrade = Result { try UpgradeFiles(instance: instance).record() }
         var report: PostgresReport?
         switch upgrade {
@@ -84,7 +90,8 @@ final class StatusQuery {
     private func lookAtServer() -> PostgresReport? {
         defer { if session?.isBorrowed == true { disconnect() } }
         guard let postmaster = postmaster() else { return remember(stopped()) }
-        // Postgres forks for each session that it refuses, and its lock file tells when it takes them.
+        // No login is tried while postmaster.pid shows that the server is not ready, because Postgres forks a
+        // process for each login that it refuses.
         if !refusesUntil.isPast, PostmasterFile(in: instance.dataDirectory)?.isReady == false {
             return remember(closed(postmaster))
         }
@@ -98,7 +105,7 @@ final class StatusQuery {
                 lateSession = session
             }
             session = nil
-            // An old session may have been ended by somebody: only a new one tells.
+            // Somebody may have terminated the kept session, so the query is retried in a new session.
             if isOld, let report = try? ask(postmaster) { return remember(report) }
             if let error = error as? PostgresError { return unanswered(error, postmaster) }
             answerWarning.log(
@@ -107,8 +114,9 @@ final class StatusQuery {
         }
     }
 
-    /// A running server has the content of its control file in memory, and writes the file at each
-    /// checkpoint. If the server were killed for failing the status query, the damage would be permanent.
+    /// Requests a checkpoint if `error` says that `pg_control` is corrupt. A running server has the file's
+    /// contents in memory, and rewrites the file at each checkpoint. If the server were instead killed for
+    /// failing the status query, the damage would be permanent.
     private func rewriteControlFile(after error: PostgresError, _ session: Connection) {
         guard error.message.contains(ControlData.checksumError) else { return }
         var fields: [(String, String)] = []
@@ -120,13 +128,14 @@ final class StatusQuery {
             fields)
     }
 
-    /// Reuses the postmaster of the last query while that process lives. No other can start in its directory,
-    /// and finding it anew costs more than the whole query.
+    /// Returns the running postmaster, or nil if there is none. The result is cached while that process
+    /// lives, because no other postmaster can start in its data directory, and the search costs more than the
+    /// whole status query.
     private func postmaster() -> Postmaster? {
         if let served, served.handle?.hasEnded == false { return served.postmaster }
         let found = Postmaster.find(instance)
         if found == nil || found?.entry.name != served?.postmaster.entry.name {
-            // Another postmaster: what was known of the one before says nothing of it.
+            // The postmaster has changed, so everything known about the previous one is discarded.
             disconnect()
             settings.forget()
             (last, unansweredSince) = (nil, nil)
@@ -135,7 +144,7 @@ final class StatusQuery {
         return found
     }
 
-    /// Returns a session as the agent's own role, which is kept for the next query.
+    /// Returns a session as the agent's own role. The session is kept for the next query.
     func connected(until deadline: Deadline) throws(PostgresError) -> Connection {
         if let session, !session.isBroken { return session }
         let session = try instance.openSession(options, until: deadline)
@@ -145,7 +154,7 @@ final class StatusQuery {
 
     func disconnect() { (session, lateSession) = (nil, nil) }
 
-    /// Takes over an operation's session, which spares the next query a login.
+    /// Keeps the session of a finished operation, so that the next query needs no new login.
     func keep(_ session: Connection) { self.session = session }
 
     private static var now: Instant { BootClock.now() }
@@ -155,21 +164,21 @@ final class StatusQuery {
         return report
     }
 
-    /// The gate counts as closed only when no walreceiver can connect and none is connected.
+    /// Reports the gate as closed only if no walreceiver can connect and no walreceiver is still running.
     private func gateState(_ postmaster: Postmaster) -> PostgresReport.Gate {
         if gate.hasService { return .open }
         guard let receivers = try? postmaster.walReceivers(), receivers.isEmpty else { return .open }
         return .closed
     }
 
-    // MARK: running
+    // MARK: Postgres is running
 
     private func ask(_ postmaster: Postmaster) throws -> PostgresReport {
         let deadline = Deadline.after(Self.budget)
         let session = try connected(until: deadline)
-        // The gate is read before the positions: a gate that is closed now cannot add to them, and a startup
-        // process that waits for more has replayed everything. A postmaster that was seen as primary has no
-        // gate any more.
+        // The gate and the replay state are read before the LSNs, so that the LSNs can be trusted as final:
+        // no WAL arrives once the gate is closed, and a startup process that waits for WAL has replayed all
+        // of it. The gate is not read for a server that was already seen as primary, because it has none.
         let gate = last?.state == .primary ? .open : gateState(postmaster)
         let isUnfed = gate == .closed || last?.state == .standby && last?.streaming == false
         let replay = isUnfed ? try replay(session, deadline) : nil
@@ -211,7 +220,8 @@ final class StatusQuery {
         report.streaming = facts.stream != nil
         if let stream = facts.stream {
             report.streamingFrom = stream.source
-            // A stream that is reported without a name is not the wanted one, and is begun anew.
+            // If the stream does not use the current TLS settings, its name is left out of the report. The
+            // agent then treats it as the wrong stream, and restarts it.
             let isAsSet = tls.isFollowed(by: stream.conninfo)
             report.streamingName = isAsSet ? Facts.applicationName(stream.conninfo) : nil
         }
@@ -222,8 +232,8 @@ final class StatusQuery {
             histories: report.gate == .open ? histories(wal) : nil)
         let position = Position(timeline: timeline, lsn: end)
         report.position = position
-        // Without anything received in this postmaster's life there may be local WAL that is not replayed
-        // yet, unless the startup process waits for more to come.
+        // `settled` is the final end of the WAL. If the standby has received nothing since it started, pg_wal
+        // may hold WAL beyond `end`, unless the startup process is already waiting for more WAL.
         guard report.gate == .closed else { return }
         guard facts.received != nil || report.hasReplayedAll else {
             report.endInFiles = endInFiles(on: timeline, segmentBytes: facts.segmentBytes, atLeast: end)
@@ -235,7 +245,10 @@ final class StatusQuery {
         report.begunRecordEnd = BegunRecord(at: lastWhole, in: wal, segmentBytes: facts.segmentBytes)?.end
     }
 
-    /// - Parameter least: how far replay is, which after a WAL switch is beyond the last record.
+    /// Reads the end of the WAL from the files in pg_wal. Returns nil if the end can't be determined.
+    ///
+    /// - Parameter least: The replay LSN, which is a lower bound for the result. After a WAL switch, it lies
+    ///   beyond the end of the last record.
     private func endInFiles(on timeline: Timeline, segmentBytes: UInt64, atLeast least: LSN) -> Position? {
         let wal = WALDirectory(instance.dataDirectory)
         do {
@@ -247,8 +260,9 @@ final class StatusQuery {
         }
     }
 
-    /// Lists the history files as of the directory's modification time. A second change within the same clock
-    /// tick is missed, so this must not be used for a final position.
+    /// Returns the timelines that have a history file in pg_wal. The list is cached until the directory's
+    /// modification time changes. That misses a second change within the same clock tick, so this method must
+    /// not be used to determine the final end of the WAL.
     private func histories(_ wal: WALDirectory) throws -> [Timeline] {
         let stamp = Files.stamp(wal.path)
         if let listed, listed.stamp == stamp { return listed.timelines }
@@ -257,10 +271,11 @@ final class StatusQuery {
         return timelines
     }
 
+    /// The state of WAL replay on a standby.
     private enum Replay {
-        /// All that there is has been replayed.
+        /// All available WAL has been replayed.
         case exhausted
-        /// A session holds what replay has to remove or to lock.
+        /// Replay is blocked by a conflict with a session, for example over a lock or a snapshot.
         case heldUp
         case underWay
     }
@@ -295,7 +310,7 @@ final class StatusQuery {
         let occasion = SettingsWatch.Occasion(loaded: facts.settingsLoaded, replay: facts.replayState)
         let required = { [self] in (try? controlData())?.required }
         let found = try settings.look(session, occasion, required: required, deadline)
-        // A restart has not brought these.
+        // Settings with which Postgres has already failed to start are not reported as awaiting a restart.
         report.pendingRestart = found.pending.filter { report.refusedSettings?.names.contains($0) != true }
         report.standbyCapacity = found.standbyCapacity
         report.archives = found.archives && !facts.isRecovering
@@ -304,7 +319,8 @@ final class StatusQuery {
             tls.hasDrifted(loaded: facts.settingsLoaded) || found.hasDrifted || tuning.hasDrifted(instance)
             || HostAddresses.hasDrifted(instance)
         report.wasStartedPaused = found.wasStartedPaused
-        // Postgres pauses by itself for settings that are too low.
+        // If a setting is lower than on the primary, Postgres pauses replay by itself. That is not recorded
+        // as a pause by the operator.
         if found.unmet == nil { report.isReplayPaused = isPaused(postmaster, facts, session, deadline) }
         let pause = report.isReplayPaused ? PostgresReport.replayPaused : nil
         report.unpromotable = found.unmet ?? found.unread ?? pause ?? found.delayed
@@ -317,7 +333,8 @@ final class StatusQuery {
         -> Bool
     {
         let pause = ReplayPause(instance: instance)
-        // A delayed standby says "pause requested" until its next commit is due.
+        // Any state but "not paused" counts, because a delayed standby reports "pause requested" until its
+        // next commit is due.
         let seemsPaused = facts.isRecovering && facts.replayState != "not paused"
         do {
             try facts.isRecovering
@@ -329,7 +346,7 @@ final class StatusQuery {
         return seemsPaused || pause.isMarked
     }
 
-    // MARK: not answering
+    // MARK: Postgres does not answer
 
     private func unanswered(_ error: PostgresError, _ postmaster: Postmaster) -> PostgresReport? {
         switch error.kind {
@@ -337,8 +354,8 @@ final class StatusQuery {
             (unansweredSince, refusesUntil) = (nil, Deadline.after(PostgresPoller.steady))
             return remember(closed(postmaster))
         case .server(let state) where state.isAuthorization || state == .tooManyConnections:
-            // Postgres is alive but refuses the agent. That is for the operator to repair, and no reason to
-            // fail over.
+            // Postgres is alive but refuses the agent's login. The operator must repair that, and it is no
+            // reason for a failover.
             refusalWarning.log("the agent can't query Postgres", [("error", error.description)])
             unansweredSince = nil
             return remember(running(roleOnDisk, postmaster, error))
@@ -359,7 +376,8 @@ final class StatusQuery {
         return remember(running(.unresponsive, postmaster, error))
     }
 
-    /// Reports on a Postgres that refuses connections and may do so for long.
+    /// Builds the report for a Postgres that refuses connections because it is starting, stopping or in
+    /// recovery. That state can last for a long time.
     private func closed(_ postmaster: Postmaster) -> PostgresReport {
         var report = running(.starting, postmaster)
         let segment = (try? postmaster.startup()).flatMap { ReplayWatch.segment(of: $0.pid) }.map(String.init)
@@ -391,7 +409,7 @@ final class StatusQuery {
         Files.exists(instance.standbySignal) ? .standby : .primary
     }
 
-    /// What can be said of a running Postgres without asking it.
+    /// Builds a report on a running Postgres from its files and processes alone, without a query.
     private func running(
         _ state: PostgresReport.State, _ postmaster: Postmaster, _ error: PostgresError? = nil
     ) -> PostgresReport {
@@ -413,7 +431,7 @@ final class StatusQuery {
         report.refusedSettings = ClusterSettingsFile(instance: instance).refused
     }
 
-    // MARK: stopped
+    // MARK: Postgres is stopped
 
     private func stopped() -> PostgresReport {
         guard !DataDirectory.isAbsent(instance), !instance.awaitsBootstrap else {
@@ -433,14 +451,16 @@ final class StatusQuery {
                 report.adoptedHistory = try WALDirectory(instance.dataDirectory).forks(after: control)
             }
         } catch {
-            // A rewind or a clone takes the control file away; what it leaves needs a clone, not a person.
+            // A rewind or a clone removes the control file. If one was interrupted, the data is reported as
+            // torn and not as unusable, because a new clone repairs it without an operator.
             report.isTorn = report.isTorn || Files.exists(instance.tornMarker)
             if !report.isTorn { report.unusable = "\(error)" }
         }
         return report
     }
 
-    /// Checks the binaries' version once for each data directory, because that takes a process.
+    /// Checks that the installed programs match the data directory's version. The check runs only once for
+    /// each data directory, because it has to start a process.
     private func checkOnce() throws {
         let stamp = Files.stamp(instance.data("PG_VERSION"))
         if let stamp, stamp == checkedVersion { return }
@@ -452,7 +472,8 @@ final class StatusQuery {
 
     private func controlData() throws -> ControlData {
         let stamp = Files.stamp(instance.data("global/pg_control"))
-        // An upgrade changes the programs after the file, and those of another version misread it.
+        // The cache also depends on the programs' directory. A major upgrade switches the programs after it
+        // replaces the file, and programs of another version misread the file.
         let programs = instance.binDirectory
         if let control, control.stamp == stamp, control.programs == programs { return control.data }
         let data = try ControlData.read(instance)

@@ -1,29 +1,33 @@
 internal import Glibc
 public import Platform
 
-/// Writes a small file where the WAL lies each second and waits for it to be on the disk: what commits wait
-/// for, too. Says also how much room is left there.
+/// Tests every second whether the WAL disk still completes writes. The probe writes a small file in `pg_wal`
+/// and flushes it, which is the same operation that a commit waits for. It also measures the free space on
+/// that disk.
 public final class StorageProbe: Sendable {
     /// The time between the starts of two probes.
     public static let interval = Duration.seconds(1)
     private static let window = 21
 
+    /// The result of the probes so far.
     public struct Finding: Hashable, Sendable {
-        /// When the newest probe that passed had begun.
+        /// The start time of the latest probe that passed; nil if none has passed.
         public var passedAt: Instant?
-        /// Why the newest probe did not pass.
+        /// The error message of the latest probe; nil if that probe did not fail.
         public var error: String?
         public var freeBytes: UInt64?
         public var segmentBytes: UInt64?
-        /// Of the newest writes, oldest first.
+        /// The durations of the latest successful writes, oldest first.
         fileprivate var times: [Duration] = []
 
-        /// Their median, which the syncs of one checkpoint do not move.
+        /// The median duration of the latest writes; nil until `window` writes have been measured. The median
+        /// is used so that the burst of syncs during one checkpoint does not affect the value.
         public var usualTime: Duration? { times.count < window ? nil : times.sorted()[window / 2] }
     }
 
     private let instance: PostgresInstance
-    /// Wanted while a Postgres of this cluster uses the directory: only then something is written in it.
+    /// The thread that runs the probe. The caller sets `want(true)` while a Postgres of this cluster uses the
+    /// data directory, and the probe writes its file only during that time.
     public let thread: ProbeThread<Finding>
     private let page = [UInt8](repeating: 0x6D, count: 4096)
 
@@ -32,14 +36,15 @@ public final class StorageProbe: Sendable {
         thread = try ProbeThread(every: Self.interval, Finding())
     }
 
-    /// Starts the thread; called once.
+    /// Starts the probe's thread. Call this method only once.
     public func start() throws(SystemError) {
         try thread.start(name: "wal-probe") { [self] isWanted, before in probe(isWanted, before) }
     }
 
     private var directory: String { instance.data("pg_wal") }
 
-    /// pg_basebackup and pg_rewind leave files of such names alone.
+    /// The name of the probe's file. `pg_basebackup` and `pg_rewind` skip files whose names begin with
+    /// `pgsql_tmp`.
     static let fileName = "pgsql_tmp.matriarch"
     var file: String { "\(directory)/\(Self.fileName)" }
 
@@ -53,7 +58,8 @@ public final class StorageProbe: Sendable {
                 found.times = found.times.suffix(Self.window - 1) + [began.elapsed]
                 found.passedAt = began
             } catch {
-                // The disk is full or the directory is gone. Neither is a hung disk.
+                // These errors mean that the disk is full or the directory is missing. The disk is not hung
+                // in either case, so the probe counts as passed.
                 if [ENOSPC, EDQUOT, ENOENT].contains(error.code) {
                     found.passedAt = began
                 } else {

@@ -1,7 +1,13 @@
 public import Supervision
 
+/// Reads from Postgres how close the server is to transaction ID wraparound, and what prevents vacuum from
+/// freezing old rows.
 extension VacuumHorizon {
-    /// It needs no transaction ID, and has no rows on a standby. A running vacuum holds no other one back.
+    /// The query for the age of the oldest unfrozen transaction ID and multixact ID, and for the five oldest
+    /// replication slots, prepared transactions or sessions that hold vacuum back.
+    ///
+    /// The query needs no transaction ID, so it works even when Postgres refuses to assign one. It returns no
+    /// rows on a standby. Running vacuums are excluded, because one vacuum does not hold back another.
     public static let question = """
         select xids, current_setting('autovacuum_freeze_max_age'),
                multixacts, current_setting('autovacuum_multixact_freeze_max_age'), holders.*

@@ -1,5 +1,5 @@
-/// The values of `pg_stat_activity.wait_event` that the agent's code compares with. The tests check each of
-/// them against every supported version, so that a renamed event is noticed.
+/// The values of `pg_stat_activity.wait_event` that the agent looks for. The tests check each value against
+/// every supported Postgres version, so that a renamed event is noticed.
 enum WaitEvent: String, CaseIterable {
     case archiverMain = "ArchiverMain"
     case syncRep = "SyncRep"
@@ -9,14 +9,16 @@ enum WaitEvent: String, CaseIterable {
     case recoveryConflictTablespace = "RecoveryConflictTablespace"
     /// The process waits until no other process pins a buffer. PostgreSQL 19 calls this `BufferCleanup`.
     case bufferPin = "BufferPin"
-    /// The type of this event, `Buffer`, also covers the short waits for a buffer's lock. Those are not
-    /// conflicts, so the agent compares the event and not its type.
+    /// The name of `BufferPin` since PostgreSQL 19. Its wait event type, `Buffer`, also covers short waits
+    /// for a buffer's lock, which are not recovery conflicts. The agent therefore compares the event and not
+    /// its type.
     case bufferCleanup = "BufferCleanup"
 
     /// The startup process waits in these events when it has replayed all the WAL that it has.
     static let endOfWAL: [WaitEvent] = [.recoveryRetrieveRetryInterval, .recoveryWalStream]
 
-    /// The startup process waits in these events when a session blocks replay with anything but a lock.
+    /// The startup process waits in these events when a session blocks WAL replay through a recovery conflict
+    /// other than a lock.
     static let replayConflicts: [WaitEvent] = [
         .recoveryConflictSnapshot, .recoveryConflictTablespace, .bufferPin, .bufferCleanup,
     ]

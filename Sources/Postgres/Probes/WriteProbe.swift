@@ -1,30 +1,38 @@
 public import Platform
 
-/// Commits a small record each second while this node is the open primary, on a thread and session of its
-/// own: the only proof that clients' writes come to an end too.
+/// Commits a small WAL record every second while this node is the primary and accepts writes. A successful
+/// commit is the only proof that clients' commits can complete too. The probe has its own thread and its own
+/// session.
 ///
-/// There is never more than one probe under way. One that hangs (a disk that stopped, replicas that do not
-/// acknowledge) is waited for rather than repeated: each attempt would take a connection slot for good.
+/// At most one probe runs at a time. A probe can hang, for example if the disk has stopped or the standbys do
+/// not acknowledge WAL. It is then waited for and not repeated, because each new attempt would occupy another
+/// connection slot.
 public final class WriteProbe: Sendable {
     /// The time between the starts of two probes.
     static let interval = Duration.seconds(1)
-    /// A probe that needs longer has failed, though it is still waited for.
+    /// The time limit for one probe. A slower probe counts as failed, although the thread still waits for it
+    /// to finish.
     static let budget = Duration.seconds(2)
-    /// The probe waits as long as the session lasts, which ends with its backend.
+    /// A timeout that in practice never expires. A probe waits until its commit returns or its backend exits.
     private static let untilItEnds = Duration.seconds(10 * 365 * 86400)
 
-    /// `@unchecked Sendable`: only the probe's thread uses it.
+    /// Holds the session between two probes. The class is `@unchecked Sendable` because only the probe's
+    /// thread uses it.
     private final class Kept: @unchecked Sendable {
         var session: Connection?
     }
 
     private let instance: PostgresInstance
     private let publish: @Sendable (Instant?, _ error: String?) -> Void
-    /// Wanted while this node is the open primary.
+    /// The thread that runs the probe. The caller sets `want(true)` while this node is the primary and
+    /// accepts writes.
     public let thread: ProbeThread<Void>
 
-    /// - Parameter publish: called on the probe's thread with the time at which a probe that
-    ///   passed had begun, or nil when one failed.
+    /// Creates the probe. No probe runs until `start` is called.
+    ///
+    /// - Parameter publish: Called on the probe's thread after each probe. It receives the probe's start time
+    ///   if the probe passed, and nil if the probe failed or was too slow. `error` is the error message, if
+    ///   there was an error.
     public init(instance: PostgresInstance, publish: @escaping @Sendable (Instant?, _ error: String?) -> Void)
         throws(SystemError)
     {
@@ -33,7 +41,7 @@ public final class WriteProbe: Sendable {
         thread = try ProbeThread(every: Self.untilItEnds, whileWanted: Self.interval, ())
     }
 
-    /// Starts the thread; called once.
+    /// Starts the probe's thread. Call this method only once.
     public func start() throws(SystemError) {
         let kept = Kept()
         try thread.start(name: "pg-write-probe") { [self] isWanted, _ in
@@ -47,7 +55,8 @@ public final class WriteProbe: Sendable {
         let isOld = session != nil
         do throws(PostgresError) {
             do throws(PostgresError) { try commit(&session, openingUntil: due) } catch {
-                // Somebody may have ended the old session: only a new one tells.
+                // Somebody may have terminated the kept session, so the commit is retried once in a new
+                // session.
                 guard isOld else { throw error }
                 session = nil
                 try commit(&session, openingUntil: due)
@@ -60,15 +69,16 @@ public final class WriteProbe: Sendable {
         }
     }
 
-    /// The commit waits for standbys as clients' commits do, whatever is set for the agent's role or
-    /// database.
+    /// Commits one empty WAL record. The commit waits for the standbys as clients' commits do, whatever
+    /// `synchronous_commit` is set to for the agent's role or database.
     private func commit(_ session: inout Connection?, openingUntil due: Deadline) throws(PostgresError) {
         let usable = try instance.session(keptIn: &session, SessionOptions.unlogged, until: due)
         let level = (try? ManagedSettings(instance: instance).commitLevel) ?? "on"
         let statement =
             SyncCommit.emptyRecord + " from set_config('synchronous_commit', $1, true) as level, "
             + "set_config('client_min_messages', 'warning', true) as messages"
-        // Whoever cancels the commits that wait for standbys hits this one too, and it then proves nothing.
+        // The commit is repeated if its wait for the standbys was cancelled, because it then proves nothing
+        // about replication. That happens when somebody cancels all commits that are waiting for standbys.
         var cancelled: Int
         repeat {
             cancelled = usable.cancelledWaits

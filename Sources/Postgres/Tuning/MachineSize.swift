@@ -1,11 +1,11 @@
 internal import Glibc
 internal import Platform
 
-/// What Postgres may use of this machine.
+/// The memory, CPU cores and disk space that are available to Postgres on this machine.
 struct MachineSize: Hashable, CustomStringConvertible {
     var memoryMegabytes: Int
     var cores: Int
-    /// The size of the file system of the WAL.
+    /// The total size of the file system that holds the WAL, in megabytes.
     var diskMegabytes: Int
 
     var description: String {
@@ -14,7 +14,10 @@ struct MachineSize: Hashable, CustomStringConvertible {
 }
 
 extension MachineSize {
-    /// Postgres runs in the guard's cgroup, which under systemd is not the agent's.
+    /// Measures the machine, and applies the cgroup limits of Postgres.
+    ///
+    /// The limits are read for the guard, which is the parent process of Postgres, because under systemd the
+    /// agent runs in a different cgroup. While no guard is running, the agent's own limits are used.
     init(of instance: PostgresInstance) throws {
         let process = Self.guardProcess(instance).map(String.init) ?? "self"
         let limits = CgroupLimits(membership: try Files.readText("/proc/\(process)/cgroup"))
@@ -28,14 +31,15 @@ extension MachineSize {
             diskMegabytes: Self.rounded(Int(disk >> 20)))
     }
 
-    /// Keeps four binary digits. Memory differs a little from boot to boot, and the size of a ZFS or a thin
-    /// volume from minute to minute, which must not change a setting.
+    /// Rounds `number` to four significant binary digits, so that small variations do not change a tuned
+    /// setting. The memory size differs a little from boot to boot, and the size of a ZFS or thin volume
+    /// differs from minute to minute.
     static func rounded(_ number: Int) -> Int {
         let step = 1 << max(0, Int.bitWidth - number.leadingZeroBitCount - 4)
         return (number + step / 2) / step * step
     }
 
-    /// Nil while no guard runs.
+    /// Returns the PID of the guard, the process that starts Postgres. Returns nil while no guard is running.
     private static func guardProcess(_ instance: PostgresInstance) -> Int32? {
         Sockets.listener(at: GuardProgram.socketPath(runtimeDirectory: instance.runtimeDirectory))
     }
@@ -45,17 +49,21 @@ extension PostgresInstance {
     package var memoryMegabytes: Int { get throws { try MachineSize(of: self).memoryMegabytes } }
 }
 
-/// The tightest limits of a cgroup and of those above it, in either version of cgroups.
+/// The lowest memory limit and CPU limit of a cgroup and all its ancestors. Both cgroup v1 and cgroup v2 are
+/// supported.
 struct CgroupLimits {
     private(set) var memoryBytes: UInt64?
     private(set) var cores: Int?
 
-    /// - Parameter membership: the text of /proc/PID/cgroup.
+    /// Reads the limits that apply to one process.
+    ///
+    /// - Parameter membership: The contents of the process's file `/proc/PID/cgroup`.
     init(membership: String, root: String = "/sys/fs/cgroup") {
         for line in membership.split(separator: "\n") {
             let fields = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
             guard fields.count == 3 else { continue }
-            // A container may see its own cgroup as the root, and none of the directories below.
+            // The root directory is read too. A container may see its own cgroup as the root, and the
+            // directories of the listed path then do not exist.
             var directory = fields[1].isEmpty ? root : "\(root)/\(fields[1])"
             take(directory)
             for name in fields[2].split(separator: "/") {
@@ -69,7 +77,8 @@ struct CgroupLimits {
         func words(_ name: String) -> [Substring] {
             (try? Files.readText("\(directory)/\(name)"))?.split { $0.isWhitespace || $0 == "," } ?? []
         }
-        // Without a limit a file is missing, or holds "max" or -1.
+        // If no limit is set, the file is missing or contains "max" or -1. None of these parses as an
+        // unsigned number.
         let memories = ["memory.max", "memory.high", "memory.limit_in_bytes"].flatMap(words)
         memoryBytes = (memories.compactMap { UInt64($0) } + [memoryBytes].compactMap(\.self)).min()
         let share = ["cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us"].flatMap(words).compactMap { Int($0) }

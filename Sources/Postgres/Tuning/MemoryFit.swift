@@ -1,16 +1,22 @@
 internal import Config
 internal import Platform
 
-/// Fits the memory settings of data that comes from another machine to this one.
+/// Adjusts the memory settings in a data directory that was copied from another machine, so that they fit
+/// this machine.
 package struct MemoryFit {
     let instance: PostgresInstance
 
     package init(_ instance: PostgresInstance) { self.instance = instance }
 
-    /// Whoever set the first for a larger machine has sized the others for that too.
+    /// The settings that are all dropped if `shared_buffers` is too large for this machine. If
+    /// `shared_buffers` was chosen for a larger machine, the other settings were probably chosen for that
+    /// machine too.
     private static let sized = ["shared_buffers", "effective_cache_size", "work_mem", "maintenance_work_mem"]
 
-    /// - Returns: sentences for the operator.
+    /// Changes the configuration files where `shared_buffers` or `huge_pages` asks for more than this machine
+    /// has.
+    ///
+    /// - Returns: Messages that tell the operator what was changed.
     package func run() throws -> [String] {
         let machine = try MachineSize(of: instance)
         try TuningFile(instance: instance).refit(to: machine)
@@ -18,7 +24,7 @@ package struct MemoryFit {
         let (asked, most) = (try bufferMegabytes(), machine.memoryMegabytes / 4 * 3)
         if asked > most {
             try leaveOut(Self.sized)
-            // An included file may set it too.
+            // The value may still be too large, because an included file may set `shared_buffers` too.
             if try bufferMegabytes() > most {
                 try override("shared_buffers", "\(machine.memoryMegabytes / 4)MB")
             }
@@ -37,7 +43,8 @@ package struct MemoryFit {
         return notes
     }
 
-    /// Postgres prints blocks of 8 kB.
+    /// Returns the configured `shared_buffers` in megabytes. `postgres -C` prints the value in blocks of 8
+    /// kB.
     private func bufferMegabytes() throws -> Int { (Int(try value(of: "shared_buffers")) ?? 0) / 128 }
 
     private func value(of name: String) throws -> String {

@@ -1,19 +1,22 @@
 internal import Platform
 
-/// A setting that tuning covers, as the local Postgres has it.
+/// The current value and origin of one of the Postgres settings that automatic tuning manages.
 public struct TunedSetting: Hashable, Sendable {
     public var name: String
     public var value: String
-    /// "tuning", "ALTER SYSTEM", "default" or the name of a file.
+    /// The source of the value: "tuning", "ALTER SYSTEM", "default", or the name of a configuration file.
     public var origin: String
-    /// The value that Postgres runs with, where this one waits for a restart.
+    /// The value that Postgres is still running with, if `value` takes effect only after a restart; otherwise
+    /// nil.
     public var running: String?
 }
 
 extension PostgresInstance {
-    /// This call waits for Postgres and must not run on the control thread.
+    /// Queries the local Postgres for all settings that automatic tuning manages. This call blocks, so it
+    /// must not run on the agent's control thread.
     public func tunedSettings(within budget: Duration) throws(PostgresError) -> [TunedSetting] {
-        // The files are asked, because the agent's session has values of its own.
+        // The values come from `pg_file_settings`. `pg_settings` would show the values of the agent's
+        // session, which overrides some of these settings.
         let question = """
             select s.name, coalesce(f.setting, case when s.unit is null then s.boot_val else
                        replace(pg_size_pretty(s.boot_val::bigint

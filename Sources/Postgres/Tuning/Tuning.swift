@@ -1,13 +1,16 @@
-/// The values of `tuning = auto` (docs/operate/parameters.md: Tuning).
+/// Computes the Postgres settings for `tuning = auto` from the size of the machine
+/// (docs/operate/parameters.md: Tuning).
 struct Tuning {
     let machine: MachineSize
     let connections: Int
-    /// The disk is filling.
+    /// Whether Postgres should write and keep less WAL, because the disk is filling up.
     var savesSpace = false
 
-    /// A standby must not have fewer than its primary, so this does not follow the machine.
+    /// The value of `max_worker_processes`. It is the same on every machine, because a standby must not have
+    /// a lower value than its primary.
     private static let workerProcesses = 32
-    /// So many of those are left to logical replication and extensions.
+    /// The number of worker processes that parallel queries may not use, so that they stay available for
+    /// logical replication and extensions.
     private static let otherWorkers = 8
 
     static let names = Tuning(
@@ -20,7 +23,7 @@ struct Tuning {
         let memory = machine.memoryMegabytes
         let isSmall = memory < 512
         let buffers = memory / (isSmall ? 8 : 4)
-        // A query may use work_mem several times over.
+        // The divisor includes a factor of 3, because one query can allocate `work_mem` several times.
         let work = Self.bounded((memory - buffers) / (3 * max(connections, 1)), isSmall ? 2 : 4, 64)
         return [
             ("shared_buffers", "\(buffers)MB"),
@@ -29,11 +32,13 @@ struct Tuning {
         ]
     }
 
-    /// More WAL between two checkpoints also makes crash recovery and rewinds longer.
+    /// The settings for the size of the WAL. `max_wal_size` has an upper limit even on a large disk, because
+    /// more WAL between two checkpoints makes crash recovery and rewinds slower.
     private var walValues: [(name: String, value: String)] {
         let useful = Self.bounded(machine.memoryMegabytes / 4, 1024, 16384)
         let most = Self.bounded(machine.diskMegabytes / (savesSpace ? 50 : 10), 64, useful)
-        // The first read of new rows logs their pages, which could fill a disk that is just below its limit.
+        // Compression is turned on when the disk is filling up. The first read of new rows sets hint bits and
+        // so writes full page images to the WAL, which could fill a disk that is just below its limit.
         return [("max_wal_size", "\(most)MB"), ("min_wal_size", "\(Self.bounded(most / 8, 32, 1024))MB")]
             + (savesSpace ? [("wal_compression", "on")] : [])
     }
@@ -49,7 +54,7 @@ struct Tuning {
         ]
     }
 
-    /// The most `wal_keep_size` that a small disk can spare.
+    /// The upper limit for `wal_keep_size`, in megabytes, so that the kept WAL does not fill a small disk.
     var keptMegabytes: Int { max(32, machine.diskMegabytes / (savesSpace ? 200 : 20)) }
 
     private static func bounded(_ value: Int, _ least: Int, _ most: Int) -> Int {

@@ -2,7 +2,8 @@ package import Config
 internal import Platform
 internal import Supervision
 
-/// The file with the values of `Tuning`. postgresql.conf includes it first, so that every other value wins.
+/// The configuration file that holds the automatically tuned settings (see `Tuning`). `postgresql.conf`
+/// includes this file in its first line, so that a value from any other source overrides the tuned value.
 package struct TuningFile {
     package static let name = "matriarch_tuning.conf"
 
@@ -10,7 +11,9 @@ package struct TuningFile {
 
     private static let includeLine =
         "include_if_exists '\(name)'  # matriarchd's tuning; keep this line first"
-    /// What initdb writes on every machine, and what the file holds instead while tuning is off.
+    /// The values that `initdb` writes to `postgresql.conf` on every machine. They are commented out there
+    /// when tuning is first turned on, because they would override the tuned values. While tuning is off, the
+    /// tuning file holds these values.
     private static let initial = ["shared_buffers": "128MB", "max_wal_size": "1GB", "min_wal_size": "80MB"]
     private static let heading = "# Written by matriarchd for "
 
@@ -21,7 +24,7 @@ package struct TuningFile {
         line.name == "include_if_exists" && line.value == name
     }
 
-    /// Nil while tuning is off.
+    /// Returns the tuned settings for this machine and `configuration`, or nil if tuning is turned off.
     func tuning(for configuration: ManagedConfiguration) throws -> Tuning? {
         guard configuration.isTuned else { return nil }
         func filed(_ path: String) throws -> String? {
@@ -34,9 +37,10 @@ package struct TuningFile {
             savesSpace: configuration.savesSpace)
     }
 
-    /// Data that was never tuned gets no file.
+    /// Writes the tuning file, and includes it in `postgresql.conf` if necessary. If `tuning` is nil and the
+    /// data directory was never tuned, nothing is written.
     ///
-    /// - Returns: whether anything changed.
+    /// - Returns: Whether any file changed.
     func write(_ tuning: Tuning?) throws -> Bool {
         let lines = try SettingLine.all(in: main)
         let isIncluded = lines.contains(where: Self.isIncluded)
@@ -53,7 +57,8 @@ package struct TuningFile {
         return true
     }
 
-    /// For data that no agent runs yet.
+    /// Rewrites the tuning file if it was written for a machine of another size. This method is for a data
+    /// directory that no agent manages yet, so it assumes the default of 100 connections.
     func refit(to machine: MachineSize) throws {
         if try isOutdated() { _ = try write(Tuning(machine: machine, connections: 100)) }
     }
@@ -66,7 +71,8 @@ package struct TuningFile {
     }
 }
 
-/// Notices that the machine was resized while Postgres runs.
+/// Detects that the machine's memory, cores or disk have been resized while Postgres is running, so that the
+/// tuned settings are out of date.
 struct TuningWatch {
     private static let interval = Duration.seconds(10)
 
@@ -85,7 +91,8 @@ struct TuningWatch {
 }
 
 extension PostgresInstance {
-    /// Whether adopted data waits for a bootstrap, and no cluster has ever tuned it.
+    /// Whether an existing data directory is waiting to be adopted as the data of a new cluster, and has
+    /// never been tuned by Matriarch.
     public var hasAdoptedUntunedData: Bool {
         let directory = Files.isDirectory(adoptedDirectory) ? adoptedDirectory : dataDirectory
         guard directory == adoptedDirectory || Files.exists(adoptedMarker) else { return false }

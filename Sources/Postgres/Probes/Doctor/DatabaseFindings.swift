@@ -2,15 +2,18 @@ internal import Platform
 internal import Supervision
 internal import Synchronization
 
-/// Asks each database the same questions, one session at a time and for as long as there is time.
+/// Runs health queries in each database, for `matriarch doctor` and for the warnings before a switchover. The
+/// databases are visited one at a time, until the time limit is reached.
 extension PostgresInstance {
-    /// So many findings fit into an answer between agents.
+    /// No further database is checked once this many findings have been collected, so that the findings fit
+    /// into one message between agents.
     private static let mostFindings = 100
-    /// A database is not begun with less time left.
+    /// The minimum time that must remain before the deadline for the check of another database to begin.
     private static let timeForOne = Duration.milliseconds(300)
     private static let doctorsTour = Mutex(DatabaseTour())
 
-    /// Collects findings for `matriarch doctor`. Databases with unlogged tables come first.
+    /// Collects the findings of each database for `matriarch doctor`. On a primary, the databases with
+    /// unlogged tables are checked first.
     func databaseFindings(_ session: Connection, until deadline: Deadline) throws(PostgresError) -> [Finding]
     {
         let all = try databases(session, until: deadline)
@@ -24,13 +27,14 @@ extension PostgresInstance {
         return ask(HealthQuestion.ofEachDatabase, in: ordered, on: &tour, until: deadline)
     }
 
-    /// Describes what a switchover from this primary resets. This call waits and must not run on the control
-    /// thread.
+    /// Returns warnings about the unlogged tables and sequences that a switchover from this primary would
+    /// reset. This call blocks, so it must not run on the agent's control thread.
     public func unloggedWarnings(within budget: Duration) -> [String] {
         let deadline = Deadline.after(budget)
         do throws(PostgresError) {
             let all = try databases(try openSession(until: deadline), until: deadline)
-            // Those that there is no time to list are reported as not looked at.
+            // After the deadline, the remaining databases are included without a look at their files, so that
+            // the result reports them as unchecked.
             let names = all.filter { deadline.isPast || hasUnloggedRelations($0) }.map(\.name)
             var tour = DatabaseTour()
             return ask(HealthQuestion.unlogged, in: names, on: &tour, until: deadline).map(\.text)
@@ -39,7 +43,8 @@ extension PostgresInstance {
 
     typealias Database = (oid: String, name: String)
 
-    /// Templates are left out, because a session in one keeps users from creating a database from it.
+    /// Returns the databases that accept connections, sorted by name. Templates are left out, because a
+    /// session in a template prevents users from creating a database from it.
     func databases(_ session: Connection, until deadline: Deadline) throws(PostgresError) -> [Database] {
         let question = """
             select oid, datname from pg_database
@@ -48,12 +53,14 @@ extension PostgresInstance {
         return try session.query(question, until: deadline).cells.map { ($0[0] ?? "", $0[1] ?? "") }
     }
 
-    /// Looks for init forks, because listing a directory costs far less than a session.
+    /// Whether the database has an unlogged table, index or sequence. The method looks for files with the
+    /// suffix `_init` (init forks), because listing a directory costs far less than opening a session.
     private func hasUnloggedRelations(_ database: Database) -> Bool {
         let spaces = ((try? Files.list(data("pg_tblspc"))) ?? []).flatMap { space in
             ((try? Files.list(data("pg_tblspc/\(space)"))) ?? []).map { "pg_tblspc/\(space)/\($0)" }
         }
-        // Most tablespaces hold nothing of it.
+        // A directory that can't be listed is no error, because most tablespaces have no directory for this
+        // database.
         return (["base"] + spaces).contains { directory in
             (try? Files.list(data("\(directory)/\(database.oid)")))?.contains { $0.hasSuffix("_init") }
                 == true

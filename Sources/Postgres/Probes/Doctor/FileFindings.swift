@@ -2,9 +2,10 @@ internal import Glibc
 internal import Platform
 public import Supervision
 
+/// The checks of the data directory's files for `matriarch doctor`.
 extension PostgresInstance {
-    /// Finds the files here that would break a rewind or a clone, of this node or from it. This call waits
-    /// for the disk and must not run on the control thread.
+    /// Finds the local files that would make a rewind or a clone fail, whether this node is the source or the
+    /// target. This call blocks on disk I/O, so it must not run on the agent's control thread.
     public func fileFindings(within budget: Duration) -> [Finding] {
         guard Files.exists(data("global/pg_control")), !Files.exists(tornMarker) else { return [] }
         let inspection = FileInspection(instance: self, deadline: .after(budget))
@@ -21,16 +22,18 @@ extension PostgresInstance {
     }
 }
 
-/// One look through a data directory for `matriarch doctor`.
+/// Searches a data directory for files and paths that `matriarch doctor` should warn about.
 private struct FileInspection {
     let instance: PostgresInstance
     let deadline: Deadline
 
-    /// The longest path, and link target, that the tar format of a base backup takes.
+    /// The maximum length, in bytes, of a path or a symbolic link's target in the tar format of a base
+    /// backup.
     private static let longestPath = 99
-    /// The limit for each kind of finding.
+    /// The maximum number of files that are reported for each kind of problem.
     private static let mostFindings = 10
-    /// The limit for one directory of Postgres, whose names become arguments of a program.
+    /// The maximum number of entries that are checked in each of Postgres's directories. The number is
+    /// limited because the names are passed to `find` as command-line arguments.
     private static let mostNames = 10_000
 
     var paths: [Finding] {
@@ -66,7 +69,7 @@ private struct FileInspection {
                     + "disk of \(parent), which may then fill up",
                 "put the whole data directory on the disk of \(base), or use a tablespace")
         }
-        // The search for unreadable files reports a failure here.
+        // An error is ignored here, because the search for unreadable files reports the same problem.
         for space in (try? Tablespace.linked(from: instance.dataDirectory)) ?? []
         where space.path.utf8.count > Self.longestPath {
             warn(
@@ -76,8 +79,9 @@ private struct FileInspection {
         return found
     }
 
-    /// pg_basebackup reads all files of its source but links, sockets, FIFOs and what it leaves out.
-    /// Databases are left to `rewindObstacles`.
+    /// Finds the files that would make `pg_basebackup` fail or copy too much. That program reads every file
+    /// of its source, except for symbolic links, sockets, FIFOs and the directories that it excludes. The
+    /// directories of the databases are skipped here, because `rewindObstacles` checks them.
     func backupObstacles() throws -> [Finding] {
         let skipped = "[.]/(pg_(wal|dynshmem|notify|replslot|serial|snapshots|stat_tmp|subtrans)|base/[0-9]+)"
         let start =
@@ -99,7 +103,8 @@ private struct FileInspection {
                 "\(away), or shorten its path within the data directory to at most \(Self.longestPath) bytes"
             )
         }
-        // No file of Postgres is larger.
+        // Postgres splits its relations into files of at most 1 GB, so a larger file does not belong to
+        // Postgres.
         return try found
             + find(start + ["-size", "+1G"]) { path in
                 (
@@ -109,7 +114,9 @@ private struct FileInspection {
             }
     }
 
-    /// pg_rewind reads Postgres's files at its source, and writes them at its target.
+    /// Finds the entries in Postgres's own directories that would make `pg_rewind` fail. That program reads
+    /// these files on its source and writes them on its target, so each must be a readable and writable
+    /// regular file or directory.
     func rewindObstacles() throws -> [Finding] {
         let version = try DataDirectory.version(instance)
         var starts: [String] = []
@@ -136,7 +143,9 @@ private struct FileInspection {
         }
     }
 
-    /// A finding for each path that find(1) selects, which takes names of any bytes and millions of them.
+    /// Runs find(1) in the data directory, and returns a finding for each selected path, up to
+    /// `mostFindings`. The external program is used because it copes with millions of files, and with names
+    /// that contain arbitrary bytes.
     private func find(
         _ arguments: [String], _ describe: (String) -> (problem: String, remedy: String)
     ) throws -> [Finding] {
@@ -144,7 +153,8 @@ private struct FileInspection {
             "/usr/bin/find", arguments + ["-print0", "-prune"],
             environment: PostgresInstance.plainEnvironment,
             workingDirectory: instance.dataDirectory, until: deadline)
-        // Postgres removes files meanwhile. A name that is no UTF-8 can't be looked for again.
+        // Files that Postgres has removed in the meantime are dropped. A name that is not valid UTF-8 is
+        // always kept, because its decoded form can't be used to test whether the file exists.
         let paths = output.split(separator: "\0").filter { $0.hasPrefix("./") }
             .map { instance.data(String($0.dropFirst(2))) }.filter {
                 Files.exists($0) || $0.contains("\u{FFFD}")
@@ -167,7 +177,7 @@ private struct FileInspection {
         return findings
     }
 
-    /// Quotes a path for a shell and removes control characters.
+    /// Quotes a path for a shell if necessary, and replaces each control character with a question mark.
     private static func quoted(_ path: String) -> String {
         if path.allSatisfy({ $0.isLetter || $0.isNumber || "/._-+".contains($0) }) { return path }
         let shown = path.unicodeScalars.map { $0.properties.generalCategory == .control ? "?" : String($0) }

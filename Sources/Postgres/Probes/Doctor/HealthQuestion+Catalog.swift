@@ -1,13 +1,15 @@
 internal import Supervision
 
-/// What users have made inside Postgres that would surprise them at a failover, or keeps a role out.
+/// The queries of `matriarch doctor` that look for user-created objects and settings that would cause
+/// surprises in a failover, or that prevent a role from logging in.
 ///
-/// The catalogs are the same on all members, so only the primary answers most of these. Each names a few.
+/// The catalogs are the same on all members, so most of these queries return rows only on the primary. Each
+/// query reports only a limited number of objects.
 extension HealthQuestion {
     private static let onPrimary = "not pg_is_in_recovery()"
     private static let commitsWait = "\(onPrimary) and current_setting('synchronous_standby_names') <> ''"
 
-    // MARK: what Postgres confirms without the standbys
+    // MARK: Commits that do not wait for the standbys
 
     static let unreplicated = [commits, subscriptions, pglogical, consumers]
 
@@ -28,7 +30,8 @@ extension HealthQuestion {
             order by 1 limit 20
             """)
 
-    /// The agent changes subscriptions by itself. These are the ones that it cannot change.
+    /// Finds the subscriptions whose commits do not wait for standbys. The agent sets `synchronous_commit =
+    /// on` for subscriptions by itself, so this query finds only those that the agent could not change.
     private static let subscriptions = HealthQuestion(
         subject: "commits", severity: .warning,
         statement: """
@@ -55,11 +58,12 @@ extension HealthQuestion {
             from pg_replication_slots where slot_type = 'logical' and \(commitsWait) having count(*) > 0
             """)
 
-    // MARK: who can't log in
+    // MARK: Roles that can't log in
 
     static let logins = [oldPasswords, closedRoles, foreignRoles, closedDatabases, invalidDatabases]
 
-    /// The operator's access rules that need no SCRAM password.
+    /// A subquery for the operator's `pg_hba.conf` rules that admit a client without a SCRAM password. The
+    /// agent's own rules are excluded.
     private static let otherMethods = """
         select from pg_hba_file_rules where auth_method not in ('scram-sha-256', 'reject')
                and not coalesce(options && '{map=matriarch,map=members}', false)
@@ -92,7 +96,8 @@ extension HealthQuestion {
             order by rolname limit 20
             """)
 
-    /// Others get a warning at each login, and stay who they are.
+    /// Finds the databases that set `role` for all their sessions. A user who may not assume that role gets a
+    /// warning at each login, and keeps the login role.
     private static let foreignRoles = HealthQuestion(
         subject: "logins", severity: .note,
         statement: """
@@ -121,16 +126,17 @@ extension HealthQuestion {
             from pg_database where \(onPrimary) and datconnlimit = -2 order by datname limit 20
             """)
 
-    // MARK: inside each database
+    // MARK: Queries that run in each database
 
     static let ofEachDatabase =
         unlogged + [loginTriggers, missingExtensions] + collationsInDatabase + [weakFunctions, repmgr]
 
-    /// What any change of the primary resets.
+    /// The queries for unlogged tables and sequences, whose contents are reset by every switchover or
+    /// failover.
     static let unlogged = [unloggedTables, unloggedSequences]
 
-    /// The tables are chosen by their size, because reading them could run their owner's functions as
-    /// superuser.
+    /// Finds the unlogged tables that are not empty. The query tests the file size and does not read the
+    /// table, because reading it could run functions of the table's owner with superuser rights.
     private static let unloggedTables = HealthQuestion(
         subject: "unlogged", severity: .warning,
         statement: """
@@ -176,7 +182,8 @@ extension HealthQuestion {
             order by evtname limit 20
             """)
 
-    /// Each member has its own files.
+    /// Finds the extensions that a database uses but that are not installed on this member. This query also
+    /// runs on standbys, because each member has its own installed packages.
     private static let missingExtensions = HealthQuestion(
         subject: "extensions", severity: .warning,
         statement: """

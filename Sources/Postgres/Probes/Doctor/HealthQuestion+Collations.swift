@@ -1,9 +1,13 @@
 internal import Supervision
 
-/// Collations whose version in PostgreSQL's catalog is not that of the primary's library. The check
-/// `collations` compares the standbys, and the alarm `reindex-needed` names the indexes.
+/// The queries of `matriarch doctor` that find collations whose version in PostgreSQL's catalog differs from
+/// the version of the primary's collation library.
+///
+/// These queries return rows only on the primary. The readiness check `collations` covers the standbys, and
+/// the alarm `reindex-needed` lists the affected indexes.
 extension HealthQuestion {
-    /// A refresh makes PostgreSQL forget that something has changed, so it comes last.
+    /// The advice to refresh a collation's version only as the last step. A refresh overwrites the recorded
+    /// version, so PostgreSQL no longer shows that the collation has changed.
     private static let refreshAdvice =
         "'first wait until all members have the same operating system and the alarm reindex-needed has "
         + "cleared. Then run on the primary'"
@@ -23,7 +27,9 @@ extension HealthQuestion {
 
     static let collationsInDatabase = [namedCollations, partitionBounds]
 
-    /// Only the collations in use are asked for their version: another may not be installed.
+    /// An SQL condition that is true for a collation that is in use and whose recorded version is outdated.
+    /// The actual version is requested only for collations in use, because the locale of an unused collation
+    /// may not be installed.
     private static let isOutdated = """
         case when oid in (select refobjid from pg_depend where refclassid = 'pg_collation'::regclass)
              then collversion <> pg_collation_actual_version(oid) end

@@ -1,15 +1,16 @@
 internal import Platform
 public import Supervision
 
-/// A question to a running Postgres about what will hurt one day. It answers with a row for each thing that
-/// is wrong: what, and the command that repairs it.
+/// An SQL query with which `matriarch doctor` looks for a condition that is likely to cause trouble later.
+/// The query returns one row for each problem, with two columns: a description of the problem, and how to
+/// repair it.
 struct HealthQuestion {
     let subject: String
     let severity: Finding.Severity
     var needs = PostgresVersion.Feature.baseline
     let statement: String
 
-    /// The questions about the whole server.
+    /// The queries that concern the whole server, and so need to run in only one database.
     static let all =
         [
             prepared, databaseCollations, checksums, slots, formerSlots, replay,
@@ -30,7 +31,9 @@ struct HealthQuestion {
         return findings
     }
 
-    /// An SQL expression over the column `gid`. Only the transaction manager knows the right outcome.
+    /// An SQL expression that builds the advice for the unfinished prepared transaction named in the column
+    /// `gid`. The advice refers to the transaction manager, because only it knows whether to commit or roll
+    /// back.
     static let preparedRemedy = """
         format('let the transaction manager finish the transaction. If it cannot, find out whether the '
             || 'other participants committed or rolled back. Then do the same on the primary, '
@@ -55,7 +58,9 @@ struct HealthQuestion {
             where current_setting('data_checksums') = 'off'
             """)
 
-    /// The slots for members are kept on purpose, within a bound.
+    /// Finds the inactive replication slots that hold more WAL than `max_wal_size`, or have lost WAL.
+    /// Matriarch's own slots are excluded, because the agent keeps them on purpose and limits how much WAL
+    /// they hold.
     private static let slots = HealthQuestion(
         subject: "slots", severity: .warning,
         statement: """
@@ -93,8 +98,12 @@ struct HealthQuestion {
             where current_setting('max_standby_streaming_delay') = '-1'
             """)
 
-    /// Postgres tells only who holds a lock. Of a snapshot or a buffer pin, the oldest session is the likely
-    /// holder. The text of a query may hold secrets, and is left to those who may read pg_stat_activity.
+    /// Finds the session that blocks WAL replay on a standby.
+    ///
+    /// Postgres identifies the blocking session only for a conflict on a lock. For a conflict on a snapshot
+    /// or a buffer pin, the query reports the session with the oldest transaction, as the most likely cause.
+    /// The session's query text is not reported, because it may contain secrets that only readers of
+    /// `pg_stat_activity` may see.
     private static let conflicts = HealthQuestion(
         subject: "replay", severity: .warning,
         statement: """
@@ -118,7 +127,8 @@ struct HealthQuestion {
 }
 
 extension PostgresInstance {
-    /// The file of the certificate that clients are shown; nil while TLS is off or nobody answers.
+    /// Returns the path of the TLS certificate that Postgres presents to clients. Returns nil if TLS is off
+    /// or Postgres does not answer.
     public func certificateFile(within budget: Duration) -> String? {
         let deadline = Deadline.after(budget)
         let statement = "select current_setting('ssl_cert_file') where current_setting('ssl')::bool"
@@ -128,7 +138,8 @@ extension PostgresInstance {
         return absolute(name)
     }
 
-    /// Collects the findings of the local Postgres. This call waits and must not run on the control thread.
+    /// Runs the health queries of `matriarch doctor` on the local Postgres, and returns their findings. This
+    /// call blocks, so it must not run on the agent's control thread.
     public func selfReport(within budget: Duration) -> [Finding] {
         let deadline = Deadline.after(budget)
         var findings = pathFindings
@@ -146,7 +157,8 @@ extension PostgresInstance {
         }
     }
 
-    /// A library that a role or a database loads at login, and that this member lacks, keeps them out here.
+    /// Finds the roles and databases that preload a library at login that is not installed on this member.
+    /// Their sessions can't log in on this member.
     private func libraryFindings(_ session: Connection, until deadline: Deadline) throws(PostgresError)
         -> [Finding]
     {

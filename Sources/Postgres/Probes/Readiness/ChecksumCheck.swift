@@ -1,24 +1,28 @@
 internal import Platform
 internal import Supervision
 
-/// The check `checksums`: no page is known to be damaged (docs/internals/readiness.md: Damaged pages).
+/// The readiness check `checksums`, which passes if no page of the local data is known to be damaged
+/// (docs/internals/readiness.md: Damaged pages).
 ///
-/// One value serves one postmaster.
+/// A value of this type is valid for one postmaster process. The caller replaces it when Postgres restarts.
 struct ChecksumCheck {
-    /// The probe looks every two seconds, so a search has the disk for half of the time.
+    /// How long each step of the search for damaged pages runs. The readiness probe runs a step every two
+    /// seconds, so the search uses the disk for half of the time.
     private static let slice = Duration.seconds(1)
 
-    /// Nil before the first round, and for data without checksums.
+    /// The values that are needed to verify pages. They are nil until Postgres has been queried, and if data
+    /// checksums are off.
     private var layout: PageScan.Layout?
     private var lacksChecksums = false
     private var search = DamageSearch()
-    /// The files of the plan that have been taken up.
+    /// The entries of `ReadinessPlan.suspectFiles` that have already been added to the `DamageRecord`. They
+    /// are remembered so that each file is searched only once.
     private var heard: [String] = []
-    /// By the paths of the files.
+    /// A cache of the relation names of damaged files, keyed by file path.
     private var relations: [String: String] = [:]
     private var warning = ThrottledWarning()
 
-    /// Does a slice of the search.
+    /// Continues the search for damaged pages for at most `slice`.
     mutating func advance(under postmaster: Postmaster, checksClone: Bool) {
         if lacksChecksums, checksClone {
             DamageRecord.change(postmaster.instance) { if postmaster.isRunning { $0 = DamageRecord() } }
@@ -32,7 +36,10 @@ struct ChecksumCheck {
         }
     }
 
-    /// - Parameter session: nil when none can be opened, which damage may be the cause of.
+    /// Runs the check, and adds its result to `report`.
+    ///
+    /// - Parameter session: A session in the local Postgres, or nil if none could be opened. The check runs
+    ///   in either case, because damage may be the reason why the login fails.
     mutating func run(
         _ plan: ReadinessPlan, _ session: Connection?, under postmaster: Postmaster,
         _ report: inout ReadinessReport
@@ -70,9 +77,10 @@ struct ChecksumCheck {
         }
     }
 
-    /// Records the failures that Postgres has counted.
+    /// Reads the time of the last checksum failure in each database from `pg_stat_database`, and adds any new
+    /// failure to the `DamageRecord`.
     ///
-    /// - Returns: the names of the databases, by `RelationFile.database`.
+    /// - Returns: The name of each database, keyed by its OID or by `global` (as in `RelationFile.database`).
     private mutating func ask(_ session: Connection, under postmaster: Postmaster) throws(PostgresError)
         -> [String: String]
     {
@@ -106,7 +114,8 @@ struct ChecksumCheck {
             guard let database = databases[file.database] else { return place }
             if relations[file.path] == nil {
                 let deadline = Deadline.after(ReadinessProbe.timeout)
-                // The path has to do where the database takes no session, or its catalog is what is damaged.
+                // Errors are ignored, because the database may refuse sessions, or its catalog may itself be
+                // damaged. The message then shows the file's path without the relation's name.
                 let session = try? Connection.open(
                     instance.quietParameters, inOneOf: [database], until: deadline)
                 relations[file.path] = session.flatMap { try? file.relation($0, until: deadline) }

@@ -4,18 +4,23 @@ internal import Issuing
 internal import Platform
 internal import Supervision
 
-/// Whether a new client gets in and may write: the checks `login`, `tls`, `writes`, `rules` and `proxy`.
+/// Runs the readiness checks that test whether a new client can connect and write: `login`, `tls`, `writes`,
+/// `rules` and `proxy`.
 struct ClientCheck {
-    /// Until then the login at the member's own address is left out, since each failure may cost a line in
-    /// the server log: the machine is behind a NAT, or pg_hba sees another source. The other members'
-    /// replication connections prove that way meanwhile.
+    /// The time until which the test login at the member's own network address is skipped.
+    ///
+    /// That login can fail although the member is healthy, because the machine is behind NAT or because
+    /// `pg_hba.conf` sees a different source address. It is not retried often, because each failure may add a
+    /// line to the server log. In the meantime, the other members' replication connections prove that the
+    /// address works.
     private var ownAddressBarredUntil = Deadline.zero
-    /// From then on no NAT explains a failure to connect.
+    /// Whether a login at the member's own address has ever succeeded. If so, NAT can't explain a later
+    /// failure to connect, and that failure counts as a fault.
     private var hasReachedOwnAddress = false
 
     private static let barTime = Duration.seconds(900)
 
-    /// Has the next round try the member's own address in any case.
+    /// Makes the next run of the check try the member's own address, even if that login was being skipped.
     mutating func forget() { ownAddressBarredUntil = .zero }
 
     mutating func run(
@@ -27,7 +32,8 @@ struct ClientCheck {
         Self.checkWrites(server, at: instance, &report)
     }
 
-    /// The replication role is the one role with a known password that is no superuser.
+    /// Tests a login over TCP at the member's own address. The test uses the replication role, because it is
+    /// the only role that is not a superuser and whose password the agent knows.
     private mutating func tryLogin(
         _ own: Upstream, at instance: PostgresInstance, _ report: inout ReadinessReport
     ) {
@@ -46,7 +52,8 @@ struct ClientCheck {
             if isBarred {
                 ownAddressBarredUntil = Deadline.after(Self.barTime)
             } else if error.state?.category != "57" {
-                // The agent's own session has just begun, so this may bar only the role.
+                // The agent's own login has just succeeded, so this error may affect only the replication
+                // role, and not all clients.
                 faults.append(Self.fault(of: error, own.member, isCertain: false))
             }
         }
@@ -54,7 +61,10 @@ struct ClientCheck {
         report.conclude(.login, faults, otherwise: "a new session can be opened \(way)")
     }
 
-    /// - Parameter isCertain: the login depends on nothing that a user can set for a role.
+    /// Converts the error of a failed login into a readiness fault with a remedy.
+    ///
+    /// - Parameter isCertain: Whether the error is known to affect all clients. That is so if the login did
+    ///   not depend on anything that a user can set for a single role.
     static func fault(of error: PostgresError, _ member: MemberID, isCertain: Bool = true) -> ReadinessFault {
         let reason = "a new session fails: \(error.firstSentence)"
         if error.state == .tooManyConnections {
@@ -66,7 +76,8 @@ struct ClientCheck {
             return ReadinessFault(
                 .login, reason, remedy: "`matriarch reinit \(member)`", barsClients: isCertain)
         }
-        // A lack of memory or processes passes, and sessions that are open must not be cut for it.
+        // Only I/O errors and internal errors mark the member as refusing clients. A shortage of memory or
+        // processes is temporary, and must not make a load balancer close the working sessions.
         let isBroken = isCertain && ["58", "XX"].contains(error.state?.category)
         guard isBroken || isCertain && error.message.contains("No such file or directory") else {
             return ReadinessFault(.login, reason, remedy: "read the server log on \(member)")
@@ -113,7 +124,8 @@ struct ClientCheck {
             .tls, fault.map { [$0] } ?? [], otherwise: "a TLS handshake shows a valid certificate")
     }
 
-    /// Whether the proxy leads to a server. What that server answers is the primary's to judge.
+    /// Tests whether a connection to the local proxy reaches a Postgres server. Any answer from the server
+    /// counts as success, because the primary's own checks cover problems of that server.
     static func tryProxy(at address: SocketAddress, on member: MemberID, _ report: inout ReadinessReport) {
         let connection = "a connection to port \(address.port ?? 0)"
         let failure: String? =
@@ -139,7 +151,9 @@ struct ClientCheck {
         return CertificateCheck.handshake(on: socket)
     }
 
-    /// The agent's own write probe overrides this setting. In the agent's file it is `disk_read_only_at`.
+    /// Tests whether `default_transaction_read_only` makes all sessions read-only. The agent's write probe
+    /// can't detect that, because it overrides the setting. A value in the agent's own configuration file is
+    /// no fault, because the agent sets it on purpose when a disk reaches `disk_read_only_at`.
     private static func checkWrites(
         _ server: ServerFacts, at instance: PostgresInstance, _ report: inout ReadinessReport
     ) {
@@ -158,7 +172,9 @@ struct ClientCheck {
             }, otherwise: "no setting makes all sessions read-only")
     }
 
-    /// Rules that Postgres could not load are tried again at its next start.
+    /// Tests whether Postgres has loaded the cluster's `pg_hba.conf` rules. Rules that failed to load are
+    /// tried again at the next start of Postgres. A restart is therefore offered as the repair if a trial
+    /// server can load the rules.
     static func tryRules(
         _ plan: ReadinessPlan, at instance: PostgresInstance, _ report: inout ReadinessReport
     ) {

@@ -1,38 +1,53 @@
 internal import Platform
 internal import Supervision
 
-/// The check `collations` (docs/internals/differences.md). A standby compares its collations with the
-/// `CollationRecord`. The primary keeps that record, and finds the indexes that must be rebuilt.
+/// The readiness check `collations`, which tests whether this member's collations behave as they did when the
+/// indexes were built (docs/internals/differences.md).
+///
+/// The primary stores the behaviour of its collations in a replicated `CollationRecord`, and finds the
+/// *stale* indexes, which must be rebuilt because a collation has changed. A standby compares its own
+/// collations with that record.
 struct CollationCheck {
+    /// The result of checking the collations of one database.
     private struct Visit {
         var uses: [CollationUse]
-        /// On the primary: the changes for which stale indexes were looked for, in the order of `uses`.
+        /// The moment at which each collation in `uses` had last changed, as known when the database was
+        /// searched for stale indexes. An element is nil if no change was recorded. The array is empty on a
+        /// standby.
         var changes: [CollationRecord.Moment?] = []
-        /// On the primary: the stale indexes. On a standby: what relies on a collation that differs.
+        /// On the primary, the indexes that must be rebuilt. On a standby, the indexes and partitioned tables
+        /// that rely on a collation that differs from the primary's.
         var affected: [CollationCatalog.Relation]
     }
 
-    /// The time for one statement. Hashing a sample takes longer than a login.
+    /// The timeout for one statement. It is longer than that of the other readiness checks, because hashing a
+    /// collation's text sample takes longer than a login.
     private static let timeout = Duration.seconds(10)
-    /// The time for the visits of one round, and of one that an operator waits for.
+    /// The time limits for visiting databases in one run of the check. The longer limit applies when an
+    /// operator has requested a thorough check and is waiting for it.
     private static let (roundTime, thoroughRoundTime) = (Duration.seconds(1), Duration.seconds(8))
 
     private var tour = DatabaseVisits<Visit>()
     private var digests: [String: String] = [:]
-    /// The libraries that the visits were made with; nil makes all visits due.
+    /// The fingerprint of the collation libraries with which the databases were checked. Setting it to nil
+    /// makes the next run check all databases again.
     private var libraries: String?
     private var isPrimary = false
-    /// The last visit of each database in this role. Its findings stand until a later visit has succeeded.
+    /// The last result for each database since this member became a primary or a standby. A result is
+    /// reported until a later check of the same database succeeds.
     private var lastVisits: [String: Visit] = [:]
     private var record = CollationRecord()
     private var warning = ThrottledWarning()
-    /// The last round had no time for all databases.
+    /// Whether the last run reached its time limit before it had checked all databases.
     private(set) var needsMoreTime = false
 
-    /// The libraries or the locales may have changed.
+    /// Makes the next run check all databases again. Call this method when the libraries or the locales may
+    /// have changed.
     mutating func forget() { libraries = nil }
 
-    /// - Parameter session: nil when Postgres takes none.
+    /// Runs the check, and adds its result to `report`.
+    ///
+    /// - Parameter session: A session in the local Postgres, or nil if Postgres accepts no connection.
     mutating func run(
         _ session: Connection?, at instance: PostgresInstance, thoroughly: Bool = false,
         _ report: inout ReadinessReport
@@ -70,7 +85,9 @@ struct CollationCheck {
             report.passed.append(
                 (.collations, "the collations have not changed since the indexes were built"))
         }
-        // A Postgres that runs replaced programs says nothing of the installed ones.
+        // A fault is always saved. A pass is saved only if all databases were checked and the check
+        // `programs` has passed. A Postgres whose programs were replaced after it started says nothing about
+        // how the installed libraries behave.
         guard fault != nil || gap == nil && !report.faults.contains(where: { $0.isOf(.programs) }) else {
             return
         }
@@ -79,9 +96,10 @@ struct CollationCheck {
         }
     }
 
-    /// Writes all names into a file, because a message has room for only a few.
+    /// Writes the names of all affected relations to a file, because a message has room for only a few.
+    /// Removes the file if no relation is affected.
     ///
-    /// - Returns: the file's path; nil when there is no such file.
+    /// - Returns: The file's path, or nil if no file was written.
     private mutating func keep(_ affected: AffectedRelations?, at instance: PostgresInstance) -> String? {
         guard let directory = instance.logDirectory else { return nil }
         let path = directory + "/affected-indexes.txt"
@@ -99,9 +117,10 @@ struct CollationCheck {
         }
     }
 
-    /// Visits the databases that are due, and on a primary brings the record up to date.
+    /// Checks the databases that are due. On a primary, it also updates the `CollationRecord`.
     ///
-    /// - Returns: why not all databases have been checked; nil when they have.
+    /// - Returns: A message that says how many databases have been checked so far, or nil if all have been
+    ///   checked.
     mutating func survey(_ session: Connection, at instance: PostgresInstance, until end: Deadline)
         throws(PostgresError) -> String?
     {
@@ -113,7 +132,8 @@ struct CollationCheck {
             tour.forget()
         }
         let databases = try instance.databases(session, until: deadline).map(\.name)
-        // These users' databases are templates or allow no connections, perhaps only for a moment.
+        // `skipped` holds the user databases that can't be checked, because they are templates or do not
+        // allow connections. That may be only temporary.
         let question = "select datname from pg_database where oid >= 16384 and datconnlimit <> -2"
         let skipped = Set(try session.query(question, until: deadline).firstColumn).subtracting(databases)
         let before = try CollationRecord(readBy: session, until: deadline)
@@ -140,7 +160,7 @@ struct CollationCheck {
         return "the collations of \(checked) of \(databases.count) databases have been checked\(failure)"
     }
 
-    // MARK: on the primary
+    // MARK: On the primary
 
     private static func observe(
         _ uses: [CollationUse], in record: inout CollationRecord, _ catalog: CollationCatalog
@@ -151,7 +171,8 @@ struct CollationCheck {
             affected: try catalog.staleIndexes(of: uses, by: record))
     }
 
-    /// Whether the record has the visit's collations, and no change of theirs that the visit did not know.
+    /// Whether the result of a database's check is still valid. That is so if `record` matches all the
+    /// database's collations, and lists no change to them that the check did not know about.
     private static func isCurrent(_ visit: Visit, _ record: CollationRecord) -> Bool {
         zip(visit.uses, visit.changes).allSatisfy { use, change in
             guard let entry = record.entries[use.key] else { return false }
@@ -160,7 +181,9 @@ struct CollationCheck {
         }
     }
 
-    /// A database that was skipped may have stale indexes, so the record keeps what its visit will need.
+    /// Removes the entries and changes from the record that no database needs any more. If a database was
+    /// skipped, it may still have stale indexes. The record then keeps all entries and all recent changes, so
+    /// that a later check of that database can find those indexes.
     private mutating func prune(isAnySkipped: Bool, _ session: Connection) throws(PostgresError) {
         let stale = Set(lastVisits.values.flatMap { $0.affected.map(\.key) })
         guard isAnySkipped else {
@@ -175,7 +198,7 @@ struct CollationCheck {
         record.prune(used: Set(record.entries.keys), withStaleIndexes: stale.union(recent.keys))
     }
 
-    // MARK: on a standby
+    // MARK: On a standby
 
     private static func differing(_ uses: [CollationUse], _ record: CollationRecord) -> [CollationUse] {
         uses.filter { $0.isNeeded && record.difference(of: $0) != nil }

@@ -1,25 +1,32 @@
 internal import Platform
 
-/// What a readiness check has found in each database, where a visit costs a session.
+/// Caches the per-database results of a readiness check, and decides which databases to check next. Not every
+/// database is checked each time, because each *visit* to a database needs a new session.
 ///
-/// A round visits a few databases in turn, and as many as it has time for of those without a good result.
+/// Each call of `run` visits a few databases in round-robin order. As far as time allows, it also visits all
+/// databases that have no result or a bad result.
 struct DatabaseVisits<Finding: Sendable> {
     private static var databasesEachRound: Int { 2 }
-    /// With many databases, each has its turn within so many rounds.
+    /// The approximate number of calls of `run` in which every database is visited once. With many databases,
+    /// each call visits more than `databasesEachRound` to achieve this.
     private static var longestTurn: Int { 100 }
 
-    /// The last result for each database that has one.
+    /// The latest result of each database that has been visited, keyed by database name.
     private(set) var results: [String: Finding] = [:]
-    /// Why a visit of the last round failed; nil when none did.
+    /// The database and the error of a visit that failed in the last call of `run`; nil if no visit failed.
     private(set) var failure: (database: String, error: PostgresError)?
     private var turns = DatabaseTour()
 
-    /// Makes all databases due for a visit.
+    /// Discards all results, so that all databases are visited again.
     mutating func forget() { results = [:] }
 
+    /// Visits the databases that are due, until the deadline passes.
+    ///
     /// - Parameters:
-    ///   - isGood: whether the result can wait for the database's next turn.
-    ///   - visit: takes the database's name and its last result.
+    ///   - isGood: Whether a result shows no problem. A database with a good result is not visited again
+    ///     until its regular turn.
+    ///   - visit: Checks one database and returns the result. It receives the database's name and its
+    ///     previous result, if any.
     mutating func run(
         _ databases: [String], until deadline: Deadline = .after(.seconds(1)), isGood: (Finding) -> Bool,
         visit: (String, Finding?) throws(PostgresError) -> Finding
@@ -33,8 +40,9 @@ struct DatabaseVisits<Finding: Sendable> {
         let wanted = Set(tour.inTurn(databases).prefix(count) + open)
         tour.run(databases, where: wanted.contains, until: deadline) { database in
             do throws(PostgresError) { results[database] = try visit(database, results[database]) } catch {
-                // A database that is being dropped, or whose catalog is locked, is visited in a later round.
-                // A bad result still holds until then.
+                // The database may be locked or in the middle of being dropped, so it is visited again in a
+                // later call. A good result is discarded to make that visit due. A bad result stays in force
+                // until then.
                 if results[database].map(isGood) == true { results[database] = nil }
                 failure = (database, error)
             }

@@ -4,17 +4,20 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// The checks `archive`, `second-archive`, `slots`, `subscriptions` and `hook`: what only a primary needs,
-/// and a standby would otherwise miss first after its promotion.
+/// Runs the readiness checks `archive`, `second-archive`, `slots`, `subscriptions` and `hook`. They test
+/// things that only a primary needs. Without these checks, a standby's problem with them would show only
+/// after its promotion.
 struct DutyCheck {
     let duties: PrimaryDuties
     let member: MemberID
     let instance: PostgresInstance
     let session: Connection
-    /// Of the pgBackRest that was last found new enough. Each round would otherwise run it twice.
+    /// The file stamp of the pgBackRest program that last passed the version check; nil if none has passed.
+    /// It is cached so that each run does not have to start pgBackRest a second time to ask for its version.
     var fitProgram: Files.Stamp?
 
-    /// Each may be waited for twice, and `status --check` waits for the round.
+    /// The timeout for each external program or connection attempt. It is short because a failed check is run
+    /// a second time for confirmation, and `matriarch status --check` waits for both runs.
     private static let timeout = Duration.seconds(2)
     private static let publisherLimit = 16
 
@@ -40,7 +43,8 @@ struct DutyCheck {
         try session.query(question, until: .after(ReadinessProbe.timeout)).cells.map { $0.map { $0 ?? "" } }
     }
 
-    /// By a process, since a mount may hang.
+    /// Runs the shell test `condition` with `word` as `$1`, and returns whether it succeeds. The test runs in
+    /// a child process with a timeout, because access to a mounted file system may hang.
     private func holds(_ condition: String, of word: String) throws -> Bool {
         try ChildProcess.run(
             "/bin/sh", ["-c", condition, "sh", word], workingDirectory: instance.dataDirectory,
@@ -74,7 +78,8 @@ struct DutyCheck {
             otherwise: "pgBackRest finds the cluster's archive in \(place)")
     }
 
-    /// Running the operator's command would put a file into the archive.
+    /// Checks that the operator's own `archive_command` or `archive_library` is installed. The command is not
+    /// run, because that would put a file into the archive.
     private func tryOwnArchiver(_ report: inout ReadinessReport) throws {
         let question = """
             select current_setting('archive_command'), current_setting('archive_library', true)
@@ -129,7 +134,8 @@ struct DutyCheck {
                 + "plugins of all logical slots can be loaded")
     }
 
-    /// It does not log in, which the publisher would have to log and count.
+    /// Checks that the publisher of each enabled subscription accepts a TCP connection. The check does not
+    /// log in, because the publisher would log and count each login.
     private func tryPublishers(_ report: inout ReadinessReport) throws {
         let all = try rows(
             "select min(subname::text), subconninfo from pg_subscription where subenabled group by 2")

@@ -2,13 +2,15 @@ internal import Consensus
 internal import Platform
 internal import Supervision
 
-/// The check `libraries`: a new backend begins in each database, and loads what sessions, the walreceiver and
-/// the databases' functions need.
+/// The readiness check `libraries`. It tests that a new session can be opened in each database. It also tests
+/// that Postgres can load the shared libraries that sessions, the walreceiver and each database's C functions
+/// need.
 struct LibraryCheck {
+    /// The result of checking one database.
     private struct Visit {
         var libraries: [String] = []
         var error: String?
-        /// Why no session begins in the database.
+        /// The error with which Postgres refused a session in the database; nil if a session could be opened.
         var refusal: PostgresError?
 
         var isFlawless: Bool { error == nil && refusal == nil }
@@ -17,13 +19,15 @@ struct LibraryCheck {
     private static let remedy =
         "install the package that has this library, in the same version as on the other members"
 
-    /// 16384 is the first OID of users' objects, and 13 that of the language C.
+    /// The query for the shared libraries of all user-created C functions. 16384 is the first OID of
+    /// user-created objects, and 13 is the OID of the language C.
     static let functionLibrariesQuery =
         "select distinct probin from pg_proc where oid >= 16384 and prolang = 13 order by 1"
 
     private var tour = DatabaseVisits<Visit>()
 
-    /// The programs or the libraries may have changed.
+    /// Discards the cached results, so that all databases are checked again. Call this method when Postgres's
+    /// programs or libraries may have changed.
     mutating func forget() { tour.forget() }
 
     mutating func run(
@@ -103,7 +107,8 @@ struct LibraryCheck {
         return []
     }
 
-    /// A file may say something that no reload has brought into force yet.
+    /// Tests with a real login whether new sessions fail to load a library. The configuration files alone
+    /// don't prove that, because they may contain a value that Postgres has not reloaded yet.
     private static func refusesSessions(_ instance: PostgresInstance) -> Bool {
         var parameters = instance.clientParameters
         parameters["options"] = "-c lc_messages=C"
@@ -113,7 +118,9 @@ struct LibraryCheck {
         } catch { return isLoadFailure(error) }
     }
 
-    /// Loads in the database's own session, as its clients would: libraries of two databases may conflict.
+    /// Opens a session in `database`, and loads the libraries of that database's C functions. Each database
+    /// gets its own session, as its clients would, because the libraries of two databases may conflict with
+    /// each other.
     private static func visit(_ database: String, after last: Visit?, at instance: PostgresInstance)
         throws(PostgresError) -> Visit
     {
@@ -122,13 +129,15 @@ struct LibraryCheck {
         do {
             session = try Connection.open(instance.quietParameters, inOneOf: [database], until: deadline)
         } catch {
-            // A locale that the machine lacks is an internal error.
+            // Only errors that show a fault of this member become a result. Class XX is included because
+            // Postgres reports a locale that is not installed as an internal error.
             guard error.isDamage || ["22", "58", "XX"].contains(error.state?.category) else { throw error }
             return Visit(refusal: error)
         }
         let libraries: [String]
         do { libraries = try session.query(Self.functionLibrariesQuery, until: deadline).firstColumn } catch {
-            // TimescaleDB loads the library of the database's version for a session's first statement.
+            // Even this query can fail to load a library. TimescaleDB, for example, loads the library for the
+            // database's extension version when a session runs its first statement.
             guard Self.isLoadFailure(error) else { throw error }
             return Visit(error: error.message)
         }
@@ -145,14 +154,16 @@ struct LibraryCheck {
                 .value
             do { _ = try session.command(load ?? "", until: deadline) } catch {
                 if isLoadFailure(error) { return error.message }
-                // The library is there, and refuses to be loaded by this command.
+                // Any other error from the server is ignored. It means that the library is installed, but
+                // refuses to be loaded by the `LOAD` command.
                 if error.state == nil { throw error }
             }
         }
         return nil
     }
 
-    /// The messages of dfmgr.c.
+    /// Whether `error` says that a shared library could not be loaded. The texts are the messages in
+    /// PostgreSQL's dfmgr.c.
     private static func isLoadFailure(_ error: PostgresError) -> Bool {
         ["could not access file", "could not load library", "incompatible library"].contains {
             error.message.hasPrefix($0)

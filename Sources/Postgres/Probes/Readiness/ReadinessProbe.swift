@@ -4,22 +4,25 @@ public import Platform
 public import Supervision
 internal import Synchronization
 
-/// Tries what this member would need as primary and as a standby of each other candidate
-/// (docs/internals/readiness.md).
+/// Runs the readiness checks, which test whether this member could work as the primary, and as a standby of
+/// each other member that could become the primary (docs/internals/readiness.md).
 ///
-/// A round runs at once after a change of the plan or of a file, and otherwise seldom. Between rounds the
-/// probe only looks at the files' stamps, and goes on with a search for damaged pages.
+/// A *round* is one run of all checks. A round runs at once when the `ReadinessPlan` or one of Postgres's
+/// files has changed, and otherwise at a long interval. Between rounds, the probe only watches those files
+/// for changes, and continues any search for damaged pages.
 public final class ReadinessProbe: Sendable {
+    /// The input that other threads give to the probe. Any change to it triggers a round of checks.
     private struct Request: Equatable {
         var plan: ReadinessPlan?
-        /// What the more frequent `ConnectionProbe` has found.
+        /// The problem that the more frequent `ConnectionProbe` has found; nil if it has found none.
         var symptom: String?
-        /// How many rounds operators have asked for, and how many of them were to repeat everything.
+        /// The number of rounds that operators have requested. `askedThoroughly` counts those requests that
+        /// asked to ignore all cached results.
         var asked = 0
         var askedThoroughly = 0
     }
 
-    /// What lasts from one round to the next.
+    /// The state that the probe keeps from one round of checks to the next.
     private struct Memory {
         var request = Request()
         var dueAt = Instant.zero
@@ -35,19 +38,22 @@ public final class ReadinessProbe: Sendable {
         var fitPgBackRest: Files.Stamp?
     }
 
-    /// A round is worth asking for when the answer to this changes: a page has failed its checksum, the
-    /// primary has recorded other collations, or a database was created.
+    /// A query whose result changes when the readiness checks should run again. It changes when a page has
+    /// failed its checksum, when the primary has recorded a change of collations, and when a database has
+    /// been created.
     public static let trigger = """
         select concat_ws(' ', (select max(checksum_last_failure) from pg_stat_database),
                          (\(RoleSetting.collations.question)), (select max(oid) from pg_database))
         """
 
     private static let lookInterval = Duration.seconds(2)
-    /// After a round with faults. It doubles up to the usual interval, so that a fault fills no log.
+    /// The pause after the first round that finds a fault. The pause doubles after each further round with
+    /// faults, up to the usual interval, so that a lasting fault does not fill the logs.
     private static let firstPause = Duration.seconds(5)
-    /// A fault counts only if it is found again after this time, since a restart or a reload may cause one.
+    /// The delay before a round with faults is repeated. A fault is reported only if the second round finds
+    /// it too, because a restart or a reload can cause a brief failure.
     private static let confirmation = Duration.seconds(1)
-    /// For one login or query.
+    /// The timeout for one login or one query.
     static let timeout = Duration.seconds(3)
 
     private let instance: PostgresInstance
@@ -58,10 +64,14 @@ public final class ReadinessProbe: Sendable {
     private let request = Mutex(Request())
     private let thread: ProbeThread<Memory>
 
+    /// Creates the probe. No check runs until `start` is called.
+    ///
     /// - Parameters:
-    ///   - proxy: where the local proxy takes clients for the primary; nil when it is not to be tried.
-    ///   - cloneChecked: called on the probe's thread when all pages of a valid clone have been checked.
-    ///   - publish: called on the probe's thread after each round.
+    ///   - proxy: The address at which the local proxy accepts connections for the primary, or nil if the
+    ///     proxy should not be tested.
+    ///   - cloneChecked: Called on the probe's thread when the checksums of all pages of a newly cloned,
+    ///     valid data directory have been checked.
+    ///   - publish: Called on the probe's thread with the report of each round.
     public init(
         instance: PostgresInstance, stateDirectory: String, proxy: SocketAddress?,
         cloneChecked: @escaping @Sendable () -> Void,
@@ -72,14 +82,17 @@ public final class ReadinessProbe: Sendable {
         thread = try ProbeThread(every: ReadinessReport.interval, whileWanted: Self.lookInterval, Memory())
     }
 
-    /// Starts the thread, which ends with the process; called once.
+    /// Starts the probe's thread, which runs until the process exits. Call this method only once.
     public func start() throws(SystemError) {
         try thread.start(name: "readiness") { [self] _, memory in searched(look(memory)) }
     }
 
-    /// From any thread.
+    /// Updates the probe's input, and triggers a round of checks if the input has changed. Any thread may
+    /// call this method.
     ///
-    /// - Parameter plan: nil lets the probe rest.
+    /// - Parameters:
+    ///   - plan: What the probe must test, or nil to pause the probe.
+    ///   - symptom: The problem that `ConnectionProbe` has found, if any.
     public func follow(_ plan: ReadinessPlan?, symptom: String?) {
         let isNew = request.withLock { request in
             defer { (request.plan, request.symptom) = (plan, symptom) }
@@ -89,9 +102,11 @@ public final class ReadinessProbe: Sendable {
         if isNew { thread.wake() }
     }
 
-    /// Asks for a round that begins from now on. From any thread.
+    /// Requests a new round of checks. A round that is already running does not satisfy the request. Any
+    /// thread may call this method.
     ///
-    /// - Parameter thoroughly: also repeats what is otherwise tried only when files have changed.
+    /// - Parameter thoroughly: Whether to also repeat the checks that normally run only after a file has
+    ///   changed.
     public func ask(thoroughly: Bool) {
         request.withLock { request in
             request.asked += 1
@@ -100,7 +115,8 @@ public final class ReadinessProbe: Sendable {
         thread.wake()
     }
 
-    /// Searches for damaged pages a while. What it finds makes a round due.
+    /// Continues the search for damaged pages for a short time, and returns the updated state. If the search
+    /// changes the `DamageRecord`, a new round of checks becomes due at once.
     private func searched(_ before: Memory) -> Memory {
         guard let plan = request.withLock({ $0.plan }) else { return before }
         let known = DamageRecord.of(instance)
@@ -137,7 +153,8 @@ public final class ReadinessProbe: Sendable {
             Deadline.pause(Self.confirmation)
             report = round(plan, postmaster, thoroughly: false, &memory)
         }
-        // The next look tries again.
+        // The report is discarded if Postgres is starting or stopping, or if it has faults and the plan has
+        // changed meanwhile. The round then stays due, so the next call runs it again.
         guard let report, postmaster.isRunning, !postmaster.isStopping,
             report.isFlawless || self.request.withLock({ $0.plan }) == plan
         else { return before }
@@ -150,7 +167,7 @@ public final class ReadinessProbe: Sendable {
         return memory
     }
 
-    /// - Returns: nil when Postgres is starting or stopping.
+    /// Runs all readiness checks once. Returns their report, or nil if Postgres is starting or stopping.
     private func round(
         _ plan: ReadinessPlan, _ postmaster: Postmaster, thoroughly: Bool, _ memory: inout Memory
     )
@@ -168,7 +185,7 @@ public final class ReadinessProbe: Sendable {
         } catch {
             if error.state?.category == "57" { return nil }
             var fault = ClientCheck.fault(of: error, plan.own.member)
-            // The primary's agent unlocks its own role.
+            // A lockout of the agent's role is temporary, because the agent on the primary repairs the role.
             if error.state?.isLockout == true { fault.reasonCode = .temporary }
             report.faults.append(fault)
         }
@@ -200,7 +217,8 @@ public final class ReadinessProbe: Sendable {
                 reached.append(source.member.name)
                 if !working.contains(source.member) { working.append(source.member) }
             } catch {
-                // That member is about to report its restart.
+                // Class 57 means that the other member is stopping or starting. That is not counted as a
+                // failure, because the member will soon report its restart itself.
                 if error.state?.category == "57" { continue }
                 working.removeAll { $0 == source.member }
                 report.failedSources.append(FailedSource(source.member, error: error.firstSentence))
@@ -216,7 +234,8 @@ public final class ReadinessProbe: Sendable {
 extension ReadinessReport {
     fileprivate var isFlawless: Bool { faults.isEmpty && failedSources.isEmpty }
 
-    /// Adds the faults of a check, or else that it has passed.
+    /// Adds the faults in `found` to the report. If there are none, records that `check` has passed, with
+    /// `text` as the description.
     mutating func conclude(_ check: ReadinessCheck, _ found: [ReadinessFault], otherwise text: String) {
         faults += found
         if found.isEmpty { passed.append((check, text)) }
@@ -224,12 +243,14 @@ extension ReadinessReport {
 }
 
 extension Upstream {
-    /// Logs in as the replication role. It installs no certificate, since a plan may be older than the files.
+    /// Tests a login to this upstream server as the replication role. The method uses the TLS files that are
+    /// already installed, because this value may be older than those files and must not overwrite them.
     ///
-    /// - Parameter databases: nil for a replication connection.
+    /// - Parameter databases: The databases to try, in order, or nil to open a replication connection.
     func logIn(from instance: PostgresInstance, databases: [String]?) throws(PostgresError) {
         var parameters = installedParameters(from: instance)
-        // Under the standby's own name it would show as that standby in pg_stat_replication.
+        // The test uses its own application name. With the standby's name, the connection would appear as
+        // that standby in `pg_stat_replication`.
         parameters["application_name"] = "matriarch_readiness"
         if databases == nil { parameters["replication"] = "true" }
         _ = try firstAcceptedPassword { password throws(PostgresError) in
@@ -241,7 +262,8 @@ extension Upstream {
 }
 
 extension PostgresInstance {
-    /// The agent's own role, in a session whose statements and errors stay out of the server log.
+    /// The connection parameters for a session as the agent's own role whose statements and errors are not
+    /// written to the server log. The session also has a short `lock_timeout`.
     var quietParameters: [String: String] {
         var parameters = localParameters
         parameters["options"]? += SessionOptions.text(
@@ -251,7 +273,8 @@ extension PostgresInstance {
 }
 
 extension PostgresError {
-    /// Without libpq's preamble and its questions to the user.
+    /// A short form of the error message, without libpq's prefix ("connection to server … failed: ") and
+    /// without its hints, such as "Is the server running …?".
     var firstSentence: String {
         if kind == .timedOut { return "no answer in time" }
         let cause = message.firstRange(of: "failed: ").map { message[$0.upperBound...] } ?? message[...]

@@ -1,23 +1,26 @@
 internal import Platform
 
-/// What a round of the readiness probe reads from the running Postgres.
+/// The version and configuration of the running Postgres. The readiness probe reads these values once for
+/// each run of its checks.
 struct ServerFacts {
-    /// A value that a configuration file, or `ALTER ROLE` or `ALTER DATABASE`, gives a setting.
+    /// One value of a Postgres setting, from a configuration file or from `ALTER ROLE` or `ALTER DATABASE`.
     struct Setting: Hashable {
         let name: String
         let value: String
-        /// A file's path, or the statement that stored the value.
+        /// The source of the value: the path of a configuration file, or the beginning of the statement that
+        /// stored it, such as `ALTER ROLE app`.
         let origin: String
-        /// It holds for every session.
+        /// Whether the value applies to all sessions, and not only to one role or database.
         let isGeneral: Bool
     }
 
-    /// As `postgres --version` ends: `15.18 (Debian 15.18-0+deb12u1)`.
+    /// The version of the running server, such as `15.18 (Debian 15.18-0+deb12u1)`. The output of `postgres
+    /// --version` ends with a text of the same form.
     let version: String
     let hasTLS: Bool
-    /// Where Postgres looks for libraries.
+    /// The directories in which Postgres searches for shared libraries.
     let libraryDirectories: [String]
-    /// In the order in which Postgres reads them.
+    /// The settings in the configuration files, in the order in which Postgres reads them.
     let inFiles: [Setting]
     private let stored: [Setting]
 
@@ -49,7 +52,8 @@ struct ServerFacts {
         (inFiles, stored) = (try settings(Self.files), try settings(Self.catalog))
     }
 
-    /// The value for all sessions, and those for single roles and databases.
+    /// Returns the values of the setting `name`: first the value that takes effect for all sessions, if one
+    /// is set, and then the values for individual roles and databases.
     func values(of name: String) -> [Setting] {
         let all = (inFiles + stored).filter { $0.name == name }
         return all.filter(\.isGeneral).suffix(1) + all.filter { !$0.isGeneral }

@@ -2,19 +2,24 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// The check `space`: no file system that Postgres or the agent writes to is at its end, in bytes or inodes.
-/// `disk_read_only_at` acts much earlier, but only on the disks with data.
+/// The readiness check `space`. It fails if a file system that Postgres or the agent writes to has almost no
+/// free bytes or inodes left. The setting `disk_read_only_at` takes effect much earlier, but it covers only
+/// the disks that hold Postgres data.
 enum SpaceCheck {
     private static let leastInodes: UInt64 = 32
-    /// Two WAL segments of the usual size.
+    /// The free space that the disks for data and WAL must have. It equals two WAL segments of the default
+    /// size.
     private static let leastDataBytes: UInt64 = 32 << 20
-    /// A state file, or one segment of dynamic shared memory.
+    /// The free space that the other file systems must have. It is enough for one of the agent's state files,
+    /// or for one segment of dynamic shared memory.
     private static let leastOtherBytes: UInt64 = 1 << 20
 
     static func run(at instance: PostgresInstance, stateDirectory: String, _ report: inout ReadinessReport) {
         let others = [stateDirectory, instance.runtimeDirectory, "/dev/shm"]
         let needs = instance.dataPaths.map { ($0, leastDataBytes) } + others.map { ($0, leastOtherBytes) }
-        // A tablespace that is being dropped is gone from the next round, which confirms a fault.
+        // A tablespace that is being dropped may be missing for a moment. That raises no false alarm, because
+        // a fault is reported only if a second run confirms it, and the tablespace is no longer listed by
+        // then.
         if let path = instance.dataPaths.first(where: { access($0, W_OK) != 0 }) {
             let remedy = "mount the directory read-write, and make the user that runs Postgres its owner"
             return report.faults.append(

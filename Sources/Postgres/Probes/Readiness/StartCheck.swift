@@ -3,38 +3,49 @@ internal import Consensus
 internal import Platform
 internal import Supervision
 
-/// The checks `start` and `programs`: Postgres would start with its files as they are now, and the programs
-/// that run are the installed ones. Both take a process, so they are repeated when a file has changed.
+/// Runs two readiness checks. `start` tests whether Postgres would start with its current configuration
+/// files, by starting a temporary *trial server* with them. `programs` tests whether the running Postgres is
+/// the installed version.
+///
+/// Both checks have to start a process. Their results are therefore cached until a file changes or a long
+/// interval has passed.
 struct StartCheck {
-    /// For what no stamp shows, such as a system library that Postgres needs.
+    /// The time after which the checks are repeated even if no watched file has changed. This catches other
+    /// changes, such as the removal of a system library that Postgres needs.
     private static let interval = Duration.seconds(900)
     private static let intervalWhileFailing = Duration.seconds(20)
-    /// For so long a start that has succeeded says more than a trial.
+    /// For this long after a successful start of the real Postgres, that start overrules an error from the
+    /// trial server.
     private static let freshness = Duration.seconds(60)
 
     private var stamps: [String: Files.Stamp?] = [:]
     private var settings: [ServerFacts.Setting] = []
     private var dueAt = Instant.zero
-    /// Postgres' own error, or else why the trial server gave no verdict.
+    /// The result of the last trial start. A success holds the error message of the trial server, or nil if
+    /// the server started. A failure means that the trial itself could not be carried out.
     private var outcome = Result<String?, any Error>.success(nil)
-    /// What `postgres --version` prints; nil when it does not run.
+    /// The output of `postgres --version` for the installed programs; nil if that command fails.
     private var installed: String?
 
     var haveFilesChanged: Bool { stamps.contains { Files.stamp($0.key) != $0.value } }
 
     mutating func forget() { dueAt = .zero }
 
-    /// - Parameter server: nil when Postgres takes no session.
+    /// Runs both checks, or reuses their cached results, and adds the results to `report`.
+    ///
+    /// - Parameter server: The values read from the running Postgres, or nil if Postgres accepts no session.
     mutating func run(
         _ server: ServerFacts?, on member: MemberID, at instance: PostgresInstance,
         _ report: inout ReadinessReport
     ) {
-        // The agent writes these anew before each start, and at each failover.
+        // The agent's own files are not watched, because the agent rewrites them before each start and at
+        // each failover.
         let own = [ManagedSettings.fileName, "matriarch_upstream.conf", SlotRecord.fileName].map(
             instance.data)
         let settings = server?.inFiles.filter { !own.contains($0.origin) } ?? settings
         let paths = Self.paths(settings, at: instance) + (server?.libraryDirectories ?? Array(stamps.keys))
-        // A major upgrade changes none of these files, but names other programs.
+        // The set of paths is compared too. A major upgrade changes none of the watched files, but it
+        // switches to a `postgres` program at another path.
         let areOtherFiles = Set(paths) != Set(stamps.keys)
         if dueAt.isPast || haveFilesChanged || areOtherFiles || settings != self.settings {
             stamps = Dictionary(paths.map { ($0, Files.stamp($0)) }) { $1 }
@@ -66,8 +77,12 @@ struct StartCheck {
             otherwise: "the running PostgreSQL \(running) is the installed version")
     }
 
-    /// A trial server is small and runs in the agent's sandbox, so it may fail where Postgres does not. An
-    /// error that it has with the files of a start that has just succeeded is recorded, and does not count.
+    /// Starts a trial server, and returns its error message. Returns nil if the server starts, or if the
+    /// error is known to be false.
+    ///
+    /// A trial server is small and runs in the agent's sandbox, so it may fail where the real Postgres does
+    /// not. If it fails with the same files with which Postgres has just started, its error is saved in a
+    /// file and is ignored from then on.
     private func refusal(at instance: PostgresInstance) throws -> String? {
         guard let failure = try DryStart(TrialServer(instance)).failure() else { return nil }
         let record = instance.runtimeDirectory + "/disproved-objection"
@@ -76,13 +91,15 @@ struct StartCheck {
     }
 
     private func hasJustStartedWithTheseFiles(_ instance: PostgresInstance) -> Bool {
-        // Each postmaster writes this file at its start. Its start time is in hundredths of a second.
+        // Postgres writes `postmaster.opts` at each start, so that file's timestamp gives the time of the
+        // start. The process's `startTime` is in hundredths of a second since boot.
         guard let start = Files.stamp(instance.data("postmaster.opts")),
             let postmaster = Postmaster.find(instance),
             (Instant.zero + .milliseconds(postmaster.entry.startTime) * 10).elapsed < Self.freshness
         else { return false }
         let rules = [AccessRules.hbaFile(instance), AccessRules.identFile(instance)]
-        // Stamped anew: the trial may have read an edit that came after the stamps were taken.
+        // The files' timestamps are read again, because the trial server may have read an edit that was made
+        // after `stamps` was filled.
         return stamps.keys.allSatisfy { path in
             rules.contains(path) || Files.stamp(path).map { $0.changed <= start.changed } ?? false
         }
@@ -105,7 +122,8 @@ struct StartCheck {
         }
     }
 
-    /// The files that a start reads, and the directories in which a new one would count.
+    /// Returns the paths to watch for changes: the files that Postgres reads when it starts, and the
+    /// directories in which a new configuration file could take effect.
     private static func paths(_ settings: [ServerFacts.Setting], at instance: PostgresInstance) -> [String] {
         let sources = settings.map(\.origin).filter { !$0.isEmpty }
         let busy = [instance.dataDirectory, instance.runtimeDirectory]

@@ -1,22 +1,26 @@
 internal import Platform
 internal import Supervision
 
-/// Finds the work that the last major upgrade has left to the operator (docs/internals/upgrade.md: What
-/// remains after an upgrade). `CollationCheck` finds the indexes that must be rebuilt.
+/// Finds the tasks that remain for the operator after the last major upgrade, such as extension updates
+/// (docs/internals/upgrade.md: What remains after an upgrade). Indexes that must be rebuilt are found by
+/// `CollationCheck` instead.
 struct UpgradeWorkCheck {
-    /// The quoted names of the outdated extensions of each database.
+    /// The quoted names of the outdated extensions in each database.
     private var tour = DatabaseVisits<[String]>()
-    /// This stands until a later round has been able to look.
+    /// The extension updates that the last successful search found; nil if it found none. The value keeps
+    /// being reported while Postgres can't be queried.
     private var extensionUpdates: RemainingWork?
     private var warning = ThrottledWarning()
 
-    /// - Parameter session: nil when Postgres takes none.
+    /// Adds the remaining tasks to `report`.
+    ///
+    /// - Parameter session: A session in the local Postgres, or nil if Postgres accepts no connection.
     mutating func run(_ session: Connection?, at instance: PostgresInstance, _ report: inout ReadinessReport)
     {
         do throws(PostgresError) {
             if let session { extensionUpdates = try findExtensionUpdates(session, at: instance) }
         } catch {
-            // Postgres may stop in the middle of a round.
+            // An outage needs no warning, because Postgres may simply have been stopped during the check.
             if !error.isOutage {
                 warning.log("the check for outdated extensions failed", [("error", "\(error)")])
             }
@@ -29,7 +33,8 @@ struct UpgradeWorkCheck {
         throws(PostgresError) -> RemainingWork?
     {
         let deadline = Deadline.after(ReadinessProbe.timeout)
-        // After an upgrade that was abandoned or rolled back, the setting names the present version.
+        // The stored version must be older than the running version. After an upgrade that was abandoned or
+        // rolled back, the two are equal and there is nothing to update.
         guard
             let former = try RoleSetting.upgradedFrom.read(by: session, until: deadline).flatMap({ Int($0) }),
             former < session.version.major,
