@@ -1,17 +1,24 @@
 internal import COpenSSL
 
-/// What OpenSSL makes of the files that Postgres is given.
+/// Uses OpenSSL to validate the certificate and key files that Postgres is given, and to test the TLS
+/// handshake of a running server.
 public enum CertificateCheck {
+    /// A reason why a certificate file or its key file is unusable.
     public enum Problem: Equatable, Sendable {
         case certificate(reason: String)
         case key
-        /// The key belongs to another certificate.
+        /// The private key does not belong to the certificate.
         case mismatch
-        /// Postgres loads such a certificate, and clients that verify it refuse it.
+        /// The certificate is expired or not yet valid. Postgres loads such a certificate, but clients that
+        /// verify it reject it.
         case outOfDate(String)
     }
 
-    /// - Parameter key: nil for a key that only Postgres can unlock.
+    /// Loads a certificate and its key as a server would, and returns the problem, or nil if both are usable.
+    /// Both arguments are file paths.
+    ///
+    /// - Parameter key: The path of the key file, or nil to check only the certificate. Pass nil for an
+    ///   encrypted key, which only Postgres can decrypt.
     public static func problem(certificate: String, key: String?) -> Problem? {
         var reason = [CChar](repeating: 0, count: 256)
         let failure =
@@ -27,7 +34,8 @@ public enum CertificateCheck {
         }
     }
 
-    /// Counts what a text of PEM form holds; nil when a part of it is damaged.
+    /// Counts the certificates and revocation lists in the PEM text `text`. Returns nil if any part of the
+    /// text is malformed.
     public static func contents(of text: String) -> (certificates: Int, revocationLists: Int)? {
         var (certificates, lists): (Int32, Int32) = (0, 0)
         let isSound = Array(text.utf8).withUnsafeBytes {
@@ -36,18 +44,21 @@ public enum CertificateCheck {
         return isSound == 1 ? (Int(certificates), Int(lists)) : nil
     }
 
+    /// The result of a test TLS handshake with a Postgres server or a proxy.
     public enum Handshake: Equatable, Sendable {
         case done
-        /// The server offers no TLS.
+        /// The server does not offer TLS.
         case declined
-        /// A proxy has no server for the connection, and says why.
+        /// A proxy refused the connection because it has no server to forward to. The value is the proxy's
+        /// message.
         case refused(String)
         case silence
         case failed(String)
         case outOfDate(String)
     }
 
-    /// Asks the Postgres behind a connected, blocking socket for TLS, and leaves before a login.
+    /// Requests TLS from the Postgres server on `socket` and performs the handshake, without logging in. The
+    /// socket must be connected and in blocking mode.
     public static func handshake(on socket: Int32) -> Handshake {
         var reason = [CChar](repeating: 0, count: 256)
         switch certificate_shake_hands(socket, &reason, reason.count) {
@@ -60,7 +71,9 @@ public enum CertificateCheck {
         }
     }
 
-    /// Whether the Postgres behind a connected, blocking socket has loaded both files.
+    /// Whether the Postgres server on `socket` has loaded the files at the paths `certificate` and
+    /// `authorities`. A handshake checks that the server presents that certificate, and asks for a client
+    /// certificate from exactly those authorities. The socket must be connected and in blocking mode.
     public static func isServed(on socket: Int32, certificate: String, authorities: String) -> Bool {
         certificate_is_served(socket, certificate, authorities) == 1
     }

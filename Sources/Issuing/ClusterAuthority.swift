@@ -1,25 +1,31 @@
 internal import COpenSSL
 internal import Glibc
 
-/// The agents' certificate authority for Postgres. Every member derives it from the cluster's key
-/// (docs/internals/security.md). All texts are in PEM form.
+/// The built-in certificate authority that issues TLS certificates for Postgres servers and standbys. Every
+/// member derives the same authority from the cluster's key (docs/internals/security.md). All certificates
+/// and keys are returned in PEM form.
 public struct ClusterAuthority: Sendable {
     public struct Failure: Error, CustomStringConvertible {
         public let description: String
     }
 
-    /// "No well-defined expiration date" (RFC 5280, 4.1.2.5).
+    /// The expiry time of certificates that never expire, in seconds since 1970. It is the last second of the
+    /// year 9999, which means "no well-defined expiration date" (RFC 5280, 4.1.2.5).
     private static let never: Int64 = 253_402_300_799
 
-    /// The current key, then the former ones, the newest first.
+    /// The cluster's current key, followed by its former keys from newest to oldest.
     private let keys: [String]
 
     public init(key: String, former: [String] = []) { keys = [key] + former }
 
-    /// The root certificate. It has the same bytes on every member.
+    /// Returns the root certificate of the current authority. The certificate is byte for byte the same on
+    /// every member.
     public func certificate() throws(Failure) -> String { try roots(withFormer: false) }
 
-    /// - Parameter withFormer: the newest of the former authorities is trusted too.
+    /// Returns the root certificates that members should trust.
+    ///
+    /// - Parameter withFormer: Whether to include the root of the most recent former key after the current
+    ///   root.
     public func roots(withFormer: Bool) throws(Failure) -> String {
         var text = ""
         for party in authorities.prefix(withFormer ? 2 : 1) {
@@ -28,7 +34,8 @@ public struct ClusterAuthority: Sendable {
         return text
     }
 
-    /// A server with a revocation list refuses every authority that has none.
+    /// Returns an empty certificate revocation list for each trusted root. A server that is configured with
+    /// any revocation list rejects every authority that has no list of its own.
     public func emptyRevocationLists(withFormer: Bool) throws(Failure) -> String {
         var text = ""
         for party in authorities.prefix(withFormer ? 2 : 1) {
@@ -39,11 +46,12 @@ public struct ClusterAuthority: Sendable {
         return text
     }
 
-    /// A server's certificate, its chain and its key.
+    /// Issues a server certificate, and returns it together with its chain and its private key.
     ///
     /// - Parameters:
-    ///   - names: host names and addresses. What a certificate can't hold is left out.
-    ///   - end: in seconds since 1970.
+    ///   - names: The host names and IP addresses for the certificate. Names that are not valid in a
+    ///     certificate are left out.
+    ///   - end: The expiry time of the certificate, in seconds since 1970.
     public func server(names: [String], until end: Int64) throws(Failure) -> String {
         let holder = server
         let entries = Set(names.flatMap(Self.entries)).sorted().joined(separator: ",")
@@ -51,18 +59,20 @@ public struct ClusterAuthority: Sendable {
         return try own + chain() + holder.key()
     }
 
-    /// The key that all members' servers have.
+    /// Returns the private key of the server certificate, which is the same on all members.
     public func serverKey() throws(Failure) -> String { try server.key() }
 
     private var server: Party { Party(seed: Self.derived(keys[0], "server"), name: "Matriarch server") }
 
-    /// The certificate of a role, its chain and its key. It is valid for as long as the authority is trusted.
+    /// Issues a client certificate for `role`, and returns it together with its chain and its private key.
+    /// The certificate never expires, so it is valid for as long as the authority is trusted.
     public func client(role: String) throws(Failure) -> String {
         let holder = Party(seed: Self.derived(keys[0], "client"), name: role)
         return try authorities[0].sign(holder, as: CERTIFICATE_CLIENT) + chain() + holder.key()
     }
 
-    /// Stands for the keys and these facts, and gives none of them away.
+    /// Returns a hash of the cluster's keys and of `facts`. The hash changes whenever one of these inputs
+    /// changes, but does not reveal them.
     public func digest(of facts: [String]) -> String {
         Self.hexadecimal(Self.derived((keys + facts).joined(separator: "\n"), "digest").prefix(16))
     }
@@ -74,7 +84,8 @@ public struct ClusterAuthority: Sendable {
         }
     }
 
-    /// Each authority signed by the one before, so that the chain leads to every former root.
+    /// Returns a chain in which each authority is signed by its predecessor, so that a client that trusts any
+    /// former root can still verify new certificates.
     private func chain() throws(Failure) -> String {
         var text = ""
         for (successor, former) in zip(authorities, authorities.dropFirst()) {
@@ -83,7 +94,8 @@ public struct ClusterAuthority: Sendable {
         return text
     }
 
-    /// An IPv4 address is also given as a name, because libpq before 15 compares only names.
+    /// Returns the subject alternative name entries for `name`, or none if `name` is invalid. An IPv4 address
+    /// is also listed as a DNS name, because libpq before version 15 compares only DNS names.
     private static func entries(for name: String) -> [String] {
         var address = in6_addr()
         if inet_pton(AF_INET, name, &address) == 1 { return ["IP:\(name)", "DNS:\(name)"] }
@@ -123,7 +135,7 @@ public struct ClusterAuthority: Sendable {
         return String(terminated: out)
     }
 
-    /// The holder of a certificate.
+    /// The subject or issuer of a certificate: a name, and the seed from which its key pair is derived.
     private struct Party {
         let seed: [UInt8]
         let name: String
@@ -152,7 +164,7 @@ public struct ClusterAuthority: Sendable {
 }
 
 extension String {
-    /// The text before the first zero.
+    /// Creates a string from the UTF-8 characters before the first NUL in a C buffer.
     init(terminated characters: [CChar]) {
         self.init(
             decoding: characters.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)

@@ -1,22 +1,23 @@
 internal import Platform
 public import Supervision
 
-/// A login that `matriarch access check` asks about.
+/// A hypothetical login, for which `matriarch access check` reports whether the access rules allow it.
 public struct AccessQuestion: Sendable {
     let user: String
-    /// Nil for physical replication.
+    /// The name of the database. It is nil for a physical replication connection.
     let database: String?
-    /// Nil for the Unix socket of Postgres.
+    /// The client's IP address. It is nil for a connection over Postgres's Unix socket.
     let address: IPNetwork?
     let tls: Bool
 
-    /// The database `replication` and the address `local` mean what they mean in pg_hba.conf.
+    /// Creates the login from the command's arguments. As in pg_hba.conf, the database `replication` means
+    /// physical replication, and the address `local` means the Unix socket.
     ///
-    /// - Returns: nil when the address is not one.
+    /// - Returns: Nil if `address` is neither a numeric IP address nor `local`.
     public init?(user: String, database: String, address: String, tls: Bool) {
         self.address = IPNetwork(address: address)?.unmapped
         guard self.address != nil || address == "local" else { return nil }
-        // Postgres cuts the names in a login to this length.
+        // Postgres truncates the user and database names of a login to 63 bytes.
         let cut = { (name: String) in String(decoding: name.utf8.prefix(63), as: UTF8.self) }
         (self.user, self.database, self.tls) = (
             cut(user), database == "replication" ? nil : cut(database), tls
@@ -24,10 +25,12 @@ public struct AccessQuestion: Sendable {
     }
 }
 
-/// The line that decides on a login. It holds no secret. Scripts rely on the keys.
+/// The result of `matriarch access check`: whether a login is allowed, and which pg_hba.conf line decides
+/// that. The result contains no secret. Users' scripts rely on the JSON keys, so the keys must not change.
 public struct AccessDecision: Hashable, Codable, Sendable {
     public var allowed = false
-    /// Its number in `matriarch access show`; nil for a line of the agents, and when none matches.
+    /// The number of the matching line in the output of `matriarch access show`. It is nil if no line
+    /// matches, or if the matching line is one that the agent generates itself.
     public var line: Int?
     public var text: String?
     public var method: String?
@@ -35,9 +38,10 @@ public struct AccessDecision: Hashable, Codable, Sendable {
 }
 
 extension PostgresInstance {
-    /// Applies the generated pg_hba. This call waits, and must not run on the control thread.
+    /// Evaluates the login in `question` against this member's generated pg_hba.conf. This call blocks, so it
+    /// must not run on the agent's control thread.
     ///
-    /// - Parameter members: the addresses of the members without data, by their names.
+    /// - Parameter members: The addresses of the members that run no Postgres, keyed by member name.
     public func decision(
         on question: AccessQuestion, _ policy: AccessPolicy?, withoutData members: [String: String] = [:]
     ) throws -> AccessDecision {
@@ -48,8 +52,9 @@ extension PostgresInstance {
         return decision
     }
 
-    /// Says where another line decides for a local client of a member without data, which has both a
-    /// loopback address and its machine's.
+    /// Returns a remark for each member without Postgres on which a different line would decide the login.
+    /// The result can differ because a local client of such a member is matched by two addresses: its
+    /// loopback address and the member's own address.
     private func exceptions(
         to decision: AccessDecision, _ question: AccessQuestion, _ members: [String: String]
     ) throws -> [String] {
@@ -100,12 +105,13 @@ extension PostgresInstance {
                 : nil)
     }
 
-    /// The generated pg_hba and pg_ident.
+    /// Returns the contents of the generated pg_hba.conf and pg_ident.conf. Secrets in the rules are masked
+    /// unless `showsSecrets` is true.
     public func effectiveAccess(showsSecrets: Bool) throws -> (rules: String, ident: String) {
         let rules = try Files.readText(AccessRules.hbaFile(self))
         let ident = try Files.readText(AccessRules.identFile(self))
         if showsSecrets { return (rules, ident) }
-        // The comments are the agent's own.
+        // Comments are kept, because the agent wrote all comments in this file and they contain no secrets.
         let masked = try AccessLine.all(in: rules).map { line in
             line.forEverybody + (line.comment.map { (line.fields.isEmpty ? "#" : "  #") + $0 } ?? "")
         }

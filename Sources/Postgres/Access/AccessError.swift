@@ -1,8 +1,10 @@
-/// What is wrong with access rules, and where. It never holds the value of an option, which may be a secret.
+/// An error in the access rules (pg_hba.conf) or user name maps (pg_ident.conf), with its location. The error
+/// never contains the value of an authentication option, because that value may be a secret.
 public struct AccessError: Error, Hashable, Codable, Sendable, CustomStringConvertible {
-    /// Whether the error is in the user name maps, and not in the rules.
+    /// Whether the error is in the user name maps (pg_ident.conf) rather than in the rules (pg_hba.conf).
     public var isOfIdent = false
-    /// The operator's file; nil when `line` counts in the text that the cluster keeps.
+    /// The path of the operator's file that has the error. It is nil when `line` refers to the flattened text
+    /// that the cluster stores.
     public var file: String?
     public var line: Int?
     public var reason: String

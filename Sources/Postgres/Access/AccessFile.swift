@@ -3,9 +3,11 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// An operator's pg_hba.conf or pg_ident.conf as one text: UTF-8, LF, includes and `@` lists in place.
+/// An operator's pg_hba.conf or pg_ident.conf, flattened into a single UTF-8 text with LF line endings.
+/// Include directives and `@file` name lists are replaced by the contents of the files that they refer to.
 public struct AccessFile: Hashable, Codable, Sendable {
-    /// From the line `start` of the text on, the lines are those of `file` from `line` on.
+    /// Maps a run of lines in the flattened text back to their source file. Line `start` of the text is line
+    /// `line` of `file`, and the following lines correspond in the same way until the next `Origin`.
     private struct Origin: Hashable, Codable {
         let start: Int
         let file: String
@@ -22,20 +24,22 @@ public struct AccessFile: Hashable, Codable, Sendable {
         case origins
     }
 
-    /// As in Postgres.
+    /// The maximum nesting depth of included files. Postgres has the same limit.
     private static let deepest = 10
     private static let mostFiles = 256
     private static let tooLarge =
         "the access rules and user name maps may take at most \(AccessPolicy.mostBytes) bytes, "
         + "counting comments and included files"
 
-    /// Reads with the caller's rights. Paths in a file are relative to that file.
+    /// Reads the file at `path` and all files that it includes, with the permissions of the calling process.
+    /// A relative path inside a file is resolved against that file's directory.
     public init(path: String) throws(AccessError) {
         origins = [Origin(start: 1, file: path, line: 1)]
         try append(path, depth: 0, namedAt: nil)
     }
 
-    /// The error with the operator's file and line in place of the line of the text.
+    /// Returns `error` with its line number in the flattened text replaced by the operator's original file
+    /// name and line number.
     public func locate(_ error: AccessError) -> AccessError {
         var error = error
         guard let line = error.line, let origin = origins.last(where: { $0.start <= line }) else {
@@ -46,6 +50,7 @@ public struct AccessFile: Hashable, Codable, Sendable {
         return error
     }
 
+    /// The file and line at which a rule or a reference to another file appears.
     private typealias Mention = (file: String, line: Int)
 
     private mutating func append(_ path: String, depth: Int, namedAt: Mention?) throws(AccessError) {
@@ -63,11 +68,13 @@ public struct AccessFile: Hashable, Codable, Sendable {
                 for index in line.fields.indices {
                     line.fields[index] = try expand(line.fields[index], depth: depth, at: here)
                 }
-                // The space keeps a backslash at the end from continuing the line.
+                // If the line ends with a backslash, a space is appended so that the backslash does not act
+                // as a line continuation.
                 let whole = AccessLine.text(of: line.fields) + (line.comment.map { "  #" + $0 } ?? "")
                 try add([whole + (whole.utf8.last == UInt8(ascii: "\\") ? " " : "")], from: here)
             } else {
-                // The last line of a file must not continue into the next file.
+                // If the last line of a file ends with a backslash, an empty line is added so that the line
+                // does not continue into the next file.
                 let isOpen = line.source.last?.utf8.last == UInt8(ascii: "\\")
                 try add(line.source + (isOpen ? [""] : []), from: here)
             }
@@ -158,7 +165,8 @@ public struct AccessFile: Hashable, Codable, Sendable {
             throw AccessError("the file is UTF-16, UTF-32 or not a text file: save it as UTF-8")
         }
         let saved = bytes.withoutByteOrderMark
-        // Beside LF, Postgres takes CR for a blank.
+        // In a file that contains LF, Postgres treats CR as whitespace. So CR is converted to a line ending
+        // only in a file that has no LF.
         let body = saved.contains(UInt8(ascii: "\n")) ? saved : saved.withUnixLineEnds[...]
         var lines: [String] = []
         for var line in body.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false) {

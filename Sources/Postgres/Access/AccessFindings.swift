@@ -1,8 +1,10 @@
 internal import Platform
 public import Supervision
 
+/// The checks of `matriarch doctor` that concern access rules and users' physical replication slots.
 extension PostgresInstance {
-    /// What `doctor` says of who may log in. This call waits, and must not run on the control thread.
+    /// Returns the findings that `matriarch doctor` reports about who may log in to this member. This call
+    /// blocks, so it must not run on the agent's control thread.
     public func accessFindings(within budget: Duration) -> [Finding] {
         var findings: [Finding] = []
         do {
@@ -16,7 +18,7 @@ extension PostgresInstance {
             let rules = try HBARule.all(in: generated)
             let matcher = try AccessMatcher(self, until: .after(budget))
             findings += try hostsslFindings(rules, matcher) + nameFindings(rules) + slotFindings(matcher)
-            // The roles are the same on all members.
+            // All members have the same roles, so only the primary reports on superusers.
             if try matcher.query("select pg_is_in_recovery()").value == "f" {
                 findings += try superuserFindings(rules, matcher)
             }
@@ -74,7 +76,9 @@ extension PostgresInstance {
         }
     }
 
-    /// A standby cluster that streams moves its slot by itself.
+    /// Returns a note for each user-created physical replication slot, because these slots do not survive a
+    /// failover. The active slot of a standby cluster (another cluster that replicates from this one) is
+    /// skipped, because that cluster moves its slot by itself.
     private func slotFindings(_ matcher: AccessMatcher) throws -> [Finding] {
         let statement = """
             select slot_name from pg_replication_slots

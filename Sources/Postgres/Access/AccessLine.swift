@@ -1,17 +1,19 @@
-/// A word of pg_hba.conf or pg_ident.conf.
+/// One token of a line in pg_hba.conf or pg_ident.conf.
 struct AccessWord: Hashable {
-    /// As it was written, with its quotes.
+    /// The token exactly as it was written, including its double quotes.
     let raw: String
     let value: String
 
-    /// A word that begins with a quote is no keyword, group or file.
+    /// Whether the token begins with a double quote. A quoted token is never a keyword, a `+group` or an
+    /// `@file` reference.
     var isQuoted: Bool { raw.utf8.first == UInt8(ascii: "\"") }
     var pattern: String? { rest(after: "/") }
     var group: String? { isQuoted ? nil : rest(after: "+") }
     var file: String? { isQuoted || value == "@" ? nil : rest(after: "@") }
-    /// The part before `=`, which an error may quote.
+    /// The name in a `name=value` option, or the whole token if it has no `=`. Error messages may quote the
+    /// name, because only the value can be a secret.
     var name: String { String(decoding: value.utf8.prefix { $0 != UInt8(ascii: "=") }, as: UTF8.self) }
-    /// The part after `=`.
+    /// The value in a `name=value` option. It is nil if the token has no `=`.
     var setting: String? {
         let rest = value.utf8.drop { $0 != UInt8(ascii: "=") }
         return rest.isEmpty ? nil : String(decoding: rest.dropFirst(), as: UTF8.self)
@@ -27,7 +29,8 @@ struct AccessWord: Hashable {
 
     func isKeyword(_ keyword: String) -> Bool { !isQuoted && value == keyword }
 
-    /// Postgres compares bytes, and Swift compares what a reader sees.
+    /// Whether the token equals `name` byte for byte, as Postgres compares names. Swift's `==` would also
+    /// accept a different Unicode encoding of the same characters.
     func spells(_ name: String) -> Bool { value.utf8.elementsEqual(name.utf8) }
 
     private func rest(after sign: Unicode.Scalar) -> String? {
@@ -35,17 +38,18 @@ struct AccessWord: Hashable {
     }
 }
 
-/// A line of pg_hba.conf or pg_ident.conf with its continuation lines, split as Postgres splits it.
+/// One logical line of pg_hba.conf or pg_ident.conf, including its continuation lines. The line is split into
+/// fields in the same way as Postgres splits it.
 package struct AccessLine {
-    /// The number of its first line, from 1.
+    /// The line number of the first physical line, counted from 1.
     package let number: Int
-    /// The lines as they were written.
+    /// The physical lines exactly as they were written.
     let source: [String]
-    /// Commas join words into one field.
+    /// The fields of the line. Tokens that are separated by commas belong to the same field.
     var fields: [[AccessWord]] = []
-    /// What follows `#`.
+    /// The text after `#`. It is nil if the line has no comment.
     var comment: String?
-    /// What precedes `#`, on one line.
+    /// The text before `#`, with continuation lines joined into one line.
     private var code = ""
 
     static func all(in text: String) throws(AccessError) -> [AccessLine] {
@@ -57,7 +61,7 @@ package struct AccessLine {
             var (source, joined): ([String], [UInt8]) = ([], [])
             while let part = rest.popFirst() {
                 source.append(String(decoding: part, as: UTF8.self))
-                // A backslash continues a comment too.
+                // A trailing backslash continues the line even inside a comment.
                 let isContinued = part.last == UInt8(ascii: "\\")
                 joined += part.dropLast(isContinued ? 1 : 0)
                 if !isContinued { break }
@@ -101,7 +105,7 @@ package struct AccessLine {
             if !isInQuotes, Self.isBlank(byte) || byte == Self.comma || byte == Self.hash { break }
             raw.append(rest.removeFirst())
             if !isInQuotes { bare.append(byte) }
-            // Two quotes within quotes stand for one.
+            // Inside a quoted string, two consecutive double quotes represent one literal double quote.
             if byte != Self.quote || hasJustClosed { value.append(byte) }
             hasJustClosed = byte == Self.quote && isInQuotes && !hasJustClosed
             if byte == Self.quote { isInQuotes.toggle() }
@@ -118,7 +122,8 @@ package struct AccessLine {
             raw: String(decoding: raw, as: UTF8.self), value: .init(decoding: value, as: UTF8.self))
     }
 
-    /// What web pages and word processors put in place of spaces and quotes.
+    /// Whether `scalar` is a Unicode space or a typographic quote. Web pages and word processors put these
+    /// characters in place of plain spaces and double quotes.
     private static func isMisleading(_ scalar: Unicode.Scalar) -> Bool {
         scalar.properties.isWhitespace || [0x200B, 0xFEFF, 0x201C, 0x201D, 0x201E].contains(scalar.value)
     }
@@ -127,7 +132,7 @@ package struct AccessLine {
         fields.map { $0.map(\.raw).joined(separator: ",") }.joined(separator: "  ")
     }
 
-    /// The line without its comment and its secrets.
+    /// The line with its comment removed and its secrets masked, so that any user may see it.
     var forEverybody: String {
         guard fields.joined().contains(where: \.isSecret) else { return code }
         let masked = fields.map { field in

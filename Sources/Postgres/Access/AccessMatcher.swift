@@ -1,7 +1,7 @@
 package import Platform
 
-/// Applies rules as Postgres does. It asks the local Postgres about groups and regular expressions, and only
-/// when a rule needs that.
+/// Matches logins against pg_hba.conf rules in the same way as Postgres. The matcher queries the local
+/// Postgres about role membership and regular expressions, but only when a rule uses them.
 package final class AccessMatcher {
     private let instance: PostgresInstance
     private var own: OwnNetworks
@@ -20,9 +20,11 @@ package final class AccessMatcher {
         return try session.query(statement, values, until: deadline)
     }
 
+    /// Returns the first rule that matches the given login, or nil if no rule matches.
+    ///
     /// - Parameters:
-    ///   - database: nil for physical replication.
-    ///   - address: nil for the Unix socket.
+    ///   - database: The name of the database, or nil for physical replication.
+    ///   - address: The client's address, or nil for a connection over the Unix socket.
     package func firstRule(
         of rules: [HBARule], user: String, database: String?, address: IPNetwork?, tls: Bool
     ) throws -> HBARule? {
@@ -61,7 +63,8 @@ package final class AccessMatcher {
         return try query(#"select $1::text collate "C" ~ $2::text"#, [name, pattern]).value == "t"
     }
 
-    /// `pg_has_role` would count a superuser as a member of every role, and pg_hba does not.
+    /// Whether `user` is a direct or indirect member of the role `group`. The query avoids `pg_has_role`,
+    /// which counts a superuser as a member of every role, whereas pg_hba.conf does not.
     private func isMember(_ user: String, _ group: String) throws -> Bool {
         if groups[user] == nil {
             let statement = """
@@ -75,10 +78,10 @@ package final class AccessMatcher {
         return groups[user]?.contains { $0.utf8.elementsEqual(group.utf8) } ?? false
     }
 
-    /// The rules that let a role into some database over TCP, each with a network from which no earlier rule
-    /// rejects it.
+    /// Returns the rules that allow `user` to log in to some database over TCP. Each rule is paired with each
+    /// of its networks that is not completely blocked by earlier `reject` rules.
     ///
-    /// - Parameter user: nil for any role.
+    /// - Parameter user: The name of the role, or nil to find the rules that admit any role.
     func openings(in rules: [HBARule], for user: String?) throws -> [(rule: HBARule, network: IPNetwork)] {
         own.resolve(rules)
         var rejects: [HBARule] = []
@@ -110,7 +113,7 @@ package final class AccessMatcher {
         }
     }
 
-    /// The superusers that may log in, besides the agent's own role.
+    /// Returns up to 20 superusers that have the LOGIN attribute, excluding the agent's own role.
     func superusers() throws -> [(name: String, hasPassword: Bool)] {
         let statement = """
             select rolname, rolpassword is not null from pg_authid

@@ -1,10 +1,16 @@
 internal import Platform
 package import Supervision
 
-/// Writes our own pg_hba and pg_ident, in place of the data directory's (docs/internals/access.md).
+/// Generates the pg_hba.conf and pg_ident.conf files that Postgres reads instead of the standard files in the
+/// data directory (docs/internals/access.md).
+///
+/// This type also writes the proxy's class files. A *class* is a range of client addresses that the rules
+/// distinguish, and its *alias* is the loopback address from which the proxy connects to Postgres for those
+/// clients (see `ClientClasses`).
 package struct AccessRules {
     private static let map = "matriarch"
-    /// The operator's maps must not add to these.
+    /// The names of the user name maps that the agent defines. The operator's maps must not use these names,
+    /// because they would add entries to the agent's maps.
     package static let ownMaps = [map, "members"]
 
     static let heading = "# Written by matriarchd; changes are lost."
@@ -21,8 +27,9 @@ package struct AccessRules {
     package static let rulesHeading = "# The cluster's rules. What no line allows is refused."
     private static let failureHeading = "# No client may log in: "
 
-    /// The proxy looks at the file of classes for each client. In this time it has connected for those that
-    /// came before a change.
+    /// How long the agent waits after it changes the proxy's class files. The proxy checks the files for
+    /// every new client. The delay lets the proxy finish connecting the clients that it classified before the
+    /// change.
     private static let proxyDelay = Duration.milliseconds(100)
 
     package static func hbaFile(_ instance: PostgresInstance) -> String {
@@ -31,7 +38,8 @@ package struct AccessRules {
     package static func identFile(_ instance: PostgresInstance) -> String {
         instance.data("matriarch_ident.conf")
     }
-    /// This marker exists from before a change of the operator's rules until Postgres has loaded it.
+    /// Returns the path of a marker file that is created before the operator's rules change, and removed once
+    /// Postgres has loaded the change. The marker makes a restarted agent finish the reload.
     private static func pendingMarker(_ instance: PostgresInstance) -> String {
         instance.runtimeDirectory + "/access-pending"
     }
@@ -39,19 +47,24 @@ package struct AccessRules {
     private let configuration: ManagedConfiguration
     private let instance: PostgresInstance
     private let isRunning: Bool
-    /// The present pg_hba.
+    /// The current contents of the generated pg_hba.conf. It is empty if the file cannot be read.
     private let present: String
-    /// Nil without rules.
+    /// The operator's parsed rules. It is nil if the operator has set no rules.
     private var client: ClientRules?
-    /// Nil where Postgres need not know where clients come from.
+    /// The classes of client addresses. It is nil if Postgres does not need to know clients' addresses.
     private var classes: ClientClasses?
-    /// Why the rules are left out.
+    /// The reason why the operator's rules are left out of the generated file. It is nil if the rules are
+    /// valid or none are set.
     private var failure: String?
     private var own: OwnNetworks
-    /// The members' addresses that are host names. `configuration` has their numeric addresses instead.
+    /// The member addresses that are host names. In `configuration`, these names are replaced by their
+    /// numeric addresses.
     private let memberNames: [String]
 
-    /// - Parameter named: the addresses of host names that are not to be looked up again.
+    /// Resolves host names and validates the operator's rules, but writes no generated file.
+    ///
+    /// - Parameter named: Host names that are already resolved, with their addresses. These names are not
+    ///   looked up again.
     private init(
         _ configuration: ManagedConfiguration, _ instance: PostgresInstance, named: HostAddresses.Table = [:]
     ) throws {
@@ -64,7 +77,8 @@ package struct AccessRules {
             throw PostgresError.refused(
                 "writing pg_hba", "the role name '\(name)' contains a quote or a line break")
         }
-        // For a name in pg_hba, Postgres would look up each client's address before it compares the role.
+        // Members' host names are replaced by numeric addresses. With a host name in pg_hba.conf, Postgres
+        // would do a DNS lookup for every client before it even compares the role.
         var own = configuration.security?.access == nil ? OwnNetworks() : try OwnNetworks.read()
         own.named = named
         own.resolve(members: configuration.memberAddresses)
@@ -75,11 +89,13 @@ package struct AccessRules {
         isRunning = Postmaster.find(instance) != nil
         present = (try? Files.readText(Self.hbaFile(instance))) ?? ""
         guard let security = configuration.security, let policy = security.access else { return }
-        // Rules that failed are tried again at a start, and in a new revision.
+        // Rules that failed to load are retried only when Postgres starts, or when the cluster's security
+        // settings get a new revision.
         if isRunning, present.contains(revisionLine + "\n") { failure = Self.reason(in: present) }
         if failure == nil { take(policy) }
         guard failure != nil else { return }
-        // Postgres would not start with such rules, and a reload would keep the former ones.
+        // Invalid rules are replaced by an empty list, which refuses all clients. With the invalid rules
+        // Postgres would fail to start, and a reload would keep the previous rules in effect.
         client = ClientRules()
         classes = security.needsClientAddress ? try makeClasses([]) : nil
     }
@@ -96,7 +112,8 @@ package struct AccessRules {
         do throws(AccessError) {
             let rules = try ClientRules(policy)
             try rules.check(on: instance.version)
-            // Rules that could not be tried are taken.
+            // If the trial server (a temporary Postgres that validates the rules) cannot run, the rules are
+            // accepted untested.
             if !isRunning || !isWritten(rules) { _ = try TrialServer(instance).obstacle(toLoading: rules) }
             if configuration.security?.needsClientAddress == true {
                 own.resolve(rules.rules)
@@ -113,11 +130,12 @@ package struct AccessRules {
             && ident.hasSuffix(Self.text(rules.identLines))
     }
 
-    // MARK: writing
+    // MARK: Writing the files
 
-    /// Writes both files. After the reload, `finish` must follow.
+    /// Writes the generated pg_hba.conf and pg_ident.conf. The caller must call `finish` after Postgres has
+    /// reloaded them.
     ///
-    /// - Returns: whether Postgres must reload them.
+    /// - Returns: Whether Postgres must reload the files.
     package static func write(_ configuration: ManagedConfiguration, _ instance: PostgresInstance) throws
         -> Bool
     {
@@ -130,11 +148,13 @@ package struct AccessRules {
         if !isRunning {
             try writeClasses()
         } else if classes != nil, inUse == ClientClasses.blank {
-            // The present rules name no address, so they treat the aliases rightly.
+            // The rules now in effect do not depend on addresses, so they handle the new aliases correctly.
+            // The proxy can therefore get its classes before the rules change.
             if try writeClasses() { Deadline.pause(Self.proxyDelay) }
         } else if let classes, inUse != classes.text + classes.loopback.text, failure == nil {
             let section = present.firstRange(of: Self.aliasHeading).map { present[$0.lowerBound...] } ?? ""
-            // If somebody has damaged the file, the former aliases are refused.
+            // The proxy's old aliases keep their old rules until `finish` runs. If somebody has damaged the
+            // file so that it cannot be parsed, the old aliases are rejected instead.
             former = classes.formerLines(of: inUse, in: (try? HBARule.all(in: String(section))) ?? [])
         }
         let isChanged = try writeFiles(former: former)
@@ -156,10 +176,13 @@ package struct AccessRules {
         return try Files.replaceIfDifferent(Self.hbaFile(instance), rules) || ident
     }
 
-    /// - Returns: whether the proxy's files changed.
+    /// Writes the two class files that the proxy reads.
+    ///
+    /// - Returns: Whether either file changed.
     @discardableResult
     private func writeClasses() throws -> Bool {
-        // Without this file a proxy member's local clients get the ordinary aliases, so it comes first.
+        // The file of loopback classes is written first. Without that file, the local clients of a member
+        // that has no Postgres would get the ordinary aliases.
         let local = try Files.replaceIfDifferent(LoopbackClasses.file(instance), classes?.loopback.text ?? "")
         let text = classes?.text ?? ClientClasses.blank
         return try Files.replaceIfDifferent(ClientClasses.file(instance), text) || local
@@ -170,14 +193,16 @@ package struct AccessRules {
         return (try? Files.readText(ClientClasses.file(instance))).map { $0 + local }
     }
 
-    /// - Returns: whether Postgres must reload its files.
+    /// Gives the proxy the new classes, and then removes the lines for the old aliases from pg_hba.conf.
+    ///
+    /// - Returns: Whether Postgres must reload its files.
     private func retireClasses() throws -> Bool {
         if try writeClasses(), classes != nil { Deadline.pause(Self.proxyDelay) }
         return try writeFiles(former: [])
     }
 
-    /// Ends a change once Postgres has loaded the files: the proxy gets the new classes, and the lines for
-    /// the former ones go.
+    /// Completes a change of rules after Postgres has loaded the files from `write`. The proxy gets the new
+    /// classes, and the pg_hba.conf lines for the old aliases are removed.
     static func finish(_ configuration: ManagedConfiguration, in context: OperationContext) throws {
         let instance = context.instance
         if Files.exists(pendingMarker(instance)) || classesInUse(instance) != ClientClasses.blank {
@@ -185,7 +210,8 @@ package struct AccessRules {
             let retire = { try AccessRules(configuration, instance, named: named).retireClasses() }
             if try SpareLogin.excluded(during: retire) {
                 _ = try context.openSession().query("select pg_reload_conf()", until: context.deadline)
-                // The postmaster has handled the signal before it accepts the second session after it.
+                // Opening two sessions waits for the reload: the postmaster handles the reload signal before
+                // it accepts the second new session.
                 _ = try context.openSession()
                 try SettingsReload(context: context).checkFiles(try context.openSession())
             }
@@ -195,7 +221,7 @@ package struct AccessRules {
         context.note(failure, ifNewAbout: "access")
     }
 
-    // MARK: the text
+    // MARK: Generating the text
 
     private func hbaText(_ login: ReplicationLogin, former: [String]) -> String {
         guard let client else { return Self.hbaText(configuration, login) }
@@ -224,8 +250,9 @@ package struct AccessRules {
         return Self.text(lines + [Self.rulesHeading] + client.hbaLines)
     }
 
-    /// The file of a cluster without rules. Passwords over the network by SCRAM only, never by trust: a proxy
-    /// in front hides where a client comes from.
+    /// Returns the pg_hba.conf for a cluster in which the operator has set no rules. Network clients must
+    /// authenticate with SCRAM. `trust` is never used, because the proxy in front of Postgres hides where a
+    /// client comes from.
     static func hbaText(_ configuration: ManagedConfiguration, _ login: ReplicationLogin) -> String {
         let admin = quoted(configuration.credentials.adminRole)
         let peers =
@@ -249,7 +276,9 @@ package struct AccessRules {
         return text(borrowedLines(configuration, login) + ["local  all  all  scram-sha-256"] + others)
     }
 
-    /// The agents of a standby cluster use roles of the source, which people and applications use too.
+    /// Returns the agent's own pg_hba.conf lines for a standby cluster, which replicates from an external
+    /// source server. The agents of a standby cluster use the source's roles. People and applications use
+    /// those roles too, so these lines reject nothing.
     private static func borrowedLines(_ configuration: ManagedConfiguration, _ login: ReplicationLogin)
         -> [String]
     {
@@ -260,7 +289,8 @@ package struct AccessRules {
             "local  all,replication  \(quoted(configuration.credentials.adminRole))  peer map=\(map)",
         ]
             + sources(configuration.memberAddresses).map { source in
-                // Another site on this machine comes from the same address, and has no certificate of ours.
+                // Another cluster on this machine connects from the same loopback address, but has no
+                // certificate from this cluster. That address therefore uses a password.
                 let isShared = source == "127.0.0.1/32" && login.method == "cert" && hasPassword
                 return "\(login.kind)  replication  \(role)  \(source)  \(isShared ? "md5" : login.method)"
             }
@@ -275,13 +305,15 @@ package struct AccessRules {
             + ["host  all,replication  \(role)  all  reject"]
     }
 
-    /// The operator's role in quotes, if it logs in by peer.
+    /// Returns the quoted name of the operator's role if that role logs in by peer authentication, and an
+    /// empty array otherwise.
     private static func peerOperator(_ configuration: ManagedConfiguration) -> [String] {
         let isPeer = configuration.hasPeerOperator && configuration.security?.access == nil
         return isPeer ? [quoted(configuration.credentials.operatorRole)] : []
     }
 
-    /// The agent's role comes first, for `adminRole(of:)`.
+    /// Returns the agent's own lines of pg_ident.conf. The agent's role must come first, because
+    /// `adminRole(of:)` reads the first entry.
     private static func identText(_ configuration: ManagedConfiguration) -> String {
         let user = quoted(OwnUser.name)
         let operators = peerOperator(configuration).flatMap {
@@ -292,9 +324,10 @@ package struct AccessRules {
 
     package static func text(_ lines: [String]) -> String { lines.map { $0 + "\n" }.joined() }
 
-    // MARK: reading
+    // MARK: Reading the generated files
 
-    /// What a generated pg_hba says of rules that it leaves out.
+    /// Returns an error message if the generated pg_hba.conf text `hba` records that the operator's rules
+    /// were left out. Returns nil otherwise.
     package static func failure(in hba: String) -> String? {
         reason(in: hba).map { "no client may log in on this member, since \($0)" }
     }
@@ -304,7 +337,8 @@ package struct AccessRules {
             .map { String($0.dropFirst(failureHeading.count).dropLast()) }
     }
 
-    /// The role that this data directory knows us by; nil before it was ever configured.
+    /// Returns the name of the agent's role, as recorded in the generated pg_ident.conf of this data
+    /// directory. Returns nil if the agent has never configured the directory.
     static func adminRole(of instance: PostgresInstance) -> String? {
         guard let text = try? Files.readText(identFile(instance)) else { return nil }
         for line in text.split(separator: "\n") where line.hasPrefix(map) {
@@ -314,7 +348,7 @@ package struct AccessRules {
         return nil
     }
 
-    /// Members' addresses as pg_hba writes them, in order and each once.
+    /// Converts members' addresses to the syntax of pg_hba.conf. The result is sorted and has no duplicates.
     package static func sources(_ addresses: [String]) -> [String] {
         var sources: Set<String> = []
         for address in addresses {
@@ -324,7 +358,7 @@ package struct AccessRules {
                 address.allSatisfy({ $0.isNumber || $0 == "." })
             {
                 sources.insert("\(address)/32")
-                // From one loopback address to another the kernel takes 127.0.0.1 as the source.
+                // For a connection to any IPv4 loopback address, the kernel uses 127.0.0.1 as the source.
                 if address.hasPrefix("127.") { sources.insert("127.0.0.1/32") }
             } else {
                 sources.insert(quoted(address))

@@ -1,12 +1,14 @@
 internal import Platform
 public import Supervision
 
-/// Whether the Postgres of this node would take new access rules. Tried before anything is changed.
+/// The result of testing whether this node's Postgres would accept new access rules (the cluster's
+/// pg_hba.conf and pg_ident.conf lines). The test runs before anything is changed.
 public struct AccessTrial: Hashable, Codable, Sendable {
+    /// The error for which the rules must be refused. It is nil if the test found no error.
     public var refusal: AccessError?
-    /// Why the rules could not be tried.
+    /// The reason why the rules could not be tested. It is nil if nothing prevented the test.
     public var obstacle: String?
-    /// What the rules would do that the operator may not expect.
+    /// Warnings about effects of the rules that the operator may not expect.
     public var warnings: [AccessError] = []
 
     private enum CodingKeys: String, CodingKey {
@@ -18,11 +20,12 @@ public struct AccessTrial: Hashable, Codable, Sendable {
 }
 
 extension PostgresInstance {
-    /// This call waits, and must not run on the control thread.
+    /// Tests the access rules of `policy` on a temporary Postgres server, without putting them into effect.
+    /// This call blocks, so it must not run on the agent's control thread.
     ///
     /// - Parameters:
-    ///   - isPooled: clients reach this node's Postgres through a pooler.
-    ///   - members: the names of the members without data.
+    ///   - isPooled: Whether clients reach this node's Postgres through a connection pooler.
+    ///   - members: The names of the members that run a proxy but no Postgres.
     public func trial(of policy: AccessPolicy, isPooled: Bool, withoutData members: [String] = [])
         -> AccessTrial
     {
@@ -102,7 +105,8 @@ extension PostgresInstance {
             let matcher = try AccessMatcher(self, until: .after(.seconds(2)))
             func isShutOut(_ user: String?) throws -> Bool {
                 try matcher.openings(in: client.rules, for: user).allSatisfy { rule, network in
-                    // A password rule for loopback also serves the machines of those members.
+                    // A rule for a loopback address normally admits no other machine. The exception is a
+                    // password rule, which also admits the local clients of members without Postgres.
                     network.isLoopback && (members.isEmpty || rule.trustsMachine)
                 }
             }
@@ -112,7 +116,7 @@ extension PostgresInstance {
             guard try matcher.superusers().allSatisfy({ try isShutOut($0.name) }) else { return [] }
             return [AccessError("no access rule lets a superuser log in from another machine")]
         } catch {
-            // Only a warning is missing then, and the other members give it too.
+            // A failed query costs only a warning, and the other members report the same warning.
             Log.info("the agent can't query the roles of Postgres", [("error", "\(error)")])
             return []
         }

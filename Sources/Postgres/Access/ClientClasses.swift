@@ -1,20 +1,29 @@
-/// The classes of client addresses that the rules tell apart (docs/internals/access.md).
+/// Divides client addresses into the classes that the access rules distinguish, so that rules with addresses
+/// also work for clients behind the proxy (docs/internals/access.md).
 ///
-/// A class is a network without the smaller networks that other rules name. The proxy beside the server
-/// connects from the class's alias.
+/// A *class* is a network that a rule names, minus the smaller networks that other rules name. Each class has
+/// an *alias*, which is a loopback address. The proxy on the server's machine connects to Postgres from the
+/// alias of the client's class, and the generated pg_hba.conf repeats each rule for the aliases that the rule
+/// covers.
 package struct ClientClasses {
+    /// The loopback range from which all aliases are taken.
     static let range = IPNetwork([127, 128, 0, 0], length: 9)
-    /// Limits of the generated lines. Postgres goes through them at each login.
+    /// The maximum number of generated pg_hba.conf lines. The number and the total size (`mostBytes`) are
+    /// limited because Postgres scans these lines at every login.
     static let mostLines = 5000
     private static let mostBytes = 400 << 10
-    /// No class has this alias, because it ends in 0.
+    /// The alias that all clients get while the rules need no classes. It cannot collide with the alias of a
+    /// class, because its last byte is 0.
     private static let blankAlias = IPNetwork([127, 128, 1, 0], length: 32)
-    /// The proxy's file while the rules need no classes. With it, no client waits for the first ones.
+    /// The contents of the proxy's class file while the rules need no classes: all addresses map to
+    /// `blankAlias`. Without a file, a proxy that begins to use aliases would make clients wait until the
+    /// first classes are written.
     static let blank = IPNetwork.everywhere.map { "\($0) \(blankAlias.host)\n" }.joined()
 
-    /// Sorted by network.
+    /// The network and the alias of each class, sorted by network.
     private(set) var classes: [(network: IPNetwork, alias: IPNetwork)] = []
-    /// A refusal of the blank alias, each rule for the aliases of its networks, and a refusal of all aliases.
+    /// The generated pg_hba.conf lines. They begin with a `reject` for `blankAlias`, then repeat each rule
+    /// for the aliases of the rule's networks, and end with a `reject` for the whole alias range.
     private(set) var hbaLines: [String] = []
     var loopback = LoopbackClasses()
 
@@ -26,7 +35,8 @@ package struct ClientClasses {
         let networks = Set(IPNetwork.everywhere + rules.flatMap { $0.networks(own) }).sorted()
         var taken: Set<IPNetwork> = []
         for (index, network) in networks.enumerated() {
-            // The alias depends on exactly the addresses of the class, so it never changes its meaning.
+            // The alias is a hash of exactly the addresses in the class, so the same alias never comes to
+            // mean a different set of clients.
             var holes: [IPNetwork] = []
             for inner in networks[(index + 1)...].prefix(while: network.contains)
             where holes.last?.contains(inner) != true { holes.append(inner) }
@@ -58,12 +68,13 @@ package struct ClientClasses {
         hbaLines = [Self.refusal(of: Self.blankAlias)] + hbaLines + [Self.refusal(of: Self.range)]
     }
 
-    /// An ident server would name the user of the proxy, so such a rule rejects.
+    /// Returns the pg_hba.conf line that applies `rule` to `alias`. An `ident` rule becomes a `reject`,
+    /// because the ident server would report the proxy's system user instead of the client's.
     static func line(of rule: HBARule, for alias: IPNetwork) -> String {
         ClientRules.marked(rule.text(from: alias, rejecting: rule.method == "ident"), rule.line)
     }
 
-    /// The alias of the narrowest class that has the whole network.
+    /// Returns the alias of the narrowest class whose network contains all of `network`.
     func alias(of network: IPNetwork) -> IPNetwork? { classes.last { $0.network.contains(network) }?.alias }
 
     static func alias(_ name: String, besides taken: inout Set<IPNetwork>) -> IPNetwork {
@@ -72,7 +83,8 @@ package struct ClientClasses {
         return alias(name)
     }
 
-    /// FNV-1a. The last byte is never 0 or 255, so no alias is a broadcast address.
+    /// Derives an alias from the FNV-1a hash of `name`. The last byte is never 0 or 255, so no alias is a
+    /// broadcast address.
     private static func alias(_ name: String) -> IPNetwork {
         let hash = name.utf8.reduce(UInt32(2_166_136_261)) { ($0 ^ UInt32($1)) &* 16_777_619 }
         let (high, middle) = (UInt8(truncatingIfNeeded: hash >> 24), UInt8(truncatingIfNeeded: hash >> 16))
@@ -83,14 +95,15 @@ package struct ClientClasses {
         "host  all,replication  all  \(aliases)  reject"
     }
 
-    /// The file that the proxy reads.
+    /// The contents of the class file that the proxy reads. Each line has a network and its alias.
     package var text: String { classes.map { "\($0.network) \($0.alias.host)\n" }.joined() }
 
-    /// The lines that keep the former rules for the aliases that the proxy still uses and these classes lack.
+    /// Returns pg_hba.conf lines that keep the old rules in effect for obsolete aliases during a change of
+    /// rules. An alias is obsolete if the proxy still uses it but the new classes do not include it.
     ///
     /// - Parameters:
-    ///   - former: the proxy's present files.
-    ///   - generated: the present lines for aliases.
+    ///   - former: The current contents of the proxy's class files.
+    ///   - generated: The rules for aliases in the current generated pg_hba.conf.
     func formerLines(of former: String, in generated: [HBARule]) -> [String] {
         func aliases(in text: String) -> [IPNetwork] {
             text.split(separator: "\n")

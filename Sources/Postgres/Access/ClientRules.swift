@@ -1,12 +1,13 @@
 internal import Config
 public import Supervision
 
-/// The operator's rules and user name maps, parsed and checked for all that needs no Postgres.
+/// The operator's access rules (pg_hba.conf) and user name maps (pg_ident.conf) in parsed form. Parsing runs
+/// all checks that need no Postgres server.
 package struct ClientRules {
     package var rules: [HBARule] = []
     var maps: [AccessLine] = []
 
-    /// No client may log in.
+    /// Creates an empty set of rules, under which no client may log in.
     package init() {}
 
     package init(rules text: String, ident: String) throws(AccessError) {
@@ -78,8 +79,9 @@ package struct ClientRules {
             ? "the map \(name) is reserved for Matriarch's agents: choose another name" : nil
     }
 
-    /// Before version 16, Postgres takes these words for plain names without an error, and so a `reject`
-    /// would match nobody.
+    /// Throws if the rules or maps use syntax that needs PostgreSQL 16, such as regular expressions, and
+    /// `version` is older. Older versions silently treat that syntax as plain names, so a `reject` rule would
+    /// match nobody.
     package func check(on version: PostgresVersion) throws(AccessError) {
         guard version.major < 16 else { return }
         let need = "needs PostgreSQL 16, but this server has version \(version.major). List the names instead"
@@ -96,7 +98,8 @@ package struct ClientRules {
         }
     }
 
-    /// False when all clients over TCP meet the same rules in the same order.
+    /// Whether the outcome of a login can depend on the client's address. It is false if all TCP clients,
+    /// IPv4 and IPv6, are matched against the same rules in the same order.
     package var dependsOnAddress: Bool {
         let remote = rules.filter { $0.kind != .local }
         let own = OwnNetworks()
@@ -108,25 +111,30 @@ package struct ClientRules {
         return families[0] != families[1]
     }
 
-    /// The comment by which a generated line names the operator's line.
+    /// The start of the comment that records, on each generated line, the number of the operator's original
+    /// line.
     static let originMark = " line "
 
     var hbaLines: [String] { rules.map { Self.marked(AccessLine.text(of: $0.line.fields), $0.line) } }
     var identLines: [String] { maps.map { Self.marked(AccessLine.text(of: $0.fields), $0) } }
 
-    /// The comment also keeps a backslash at the end from continuing the line.
+    /// Appends a comment with the line number of `origin` to `text`. The comment also prevents a trailing
+    /// backslash in `text` from acting as a line continuation.
     static func marked(_ text: String, _ origin: AccessLine) -> String {
         "\(text)  #\(originMark)\(origin.number)"
     }
 
-    /// The operator's line that a generated line comes from.
+    /// Returns the number of the operator's line from which `line` was generated, or nil if `line` is one of
+    /// the agent's own lines.
     static func origin(of line: AccessLine) -> Int? {
         line.comment.flatMap { $0.hasPrefix(originMark) ? Int($0.dropFirst(originMark.count)) : nil }
     }
 }
 
 extension AccessPolicy {
-    /// Checks what needs no Postgres. The lines of an error count in these texts; see `AccessFile.locate`.
+    /// Creates a policy from the given texts, after running all checks that need no Postgres server. The line
+    /// number in a thrown error refers to these texts, and `AccessFile.locate` maps it to the operator's
+    /// file.
     public static func checked(rules: String, ident: String) throws(AccessError) -> AccessPolicy {
         let parsed = try ClientRules(rules: rules, ident: ident)
         return AccessPolicy(rules: rules, ident: ident, dependsOnAddress: parsed.dependsOnAddress)
@@ -134,7 +142,8 @@ extension AccessPolicy {
 
     public var namesHosts: Bool { (try? HBARule.all(in: rules))?.contains { $0.hostName != nil } == true }
 
-    /// Whether some client may log in over TCP without encryption. Rules that can't be read may allow it.
+    /// Whether some client may log in over TCP without encryption. It is true, as a precaution, if the rules
+    /// cannot be parsed.
     public var allowsClearText: Bool {
         guard let rules = try? HBARule.all(in: rules) else { return true }
         let isForAll = { (rule: HBARule) in
@@ -145,9 +154,9 @@ extension AccessPolicy {
             == false
     }
 
-    /// Rules that allow what a cluster without rules allows.
+    /// Returns pg_hba.conf rules that allow the same logins as a cluster in which no rules are set.
     ///
-    /// - Parameter peerRole: the role that logs in over the Unix socket by peer.
+    /// - Parameter peerRole: The role that logs in over the Unix socket by peer authentication, if any.
     public static func defaultRules(peerRole: String? = nil) -> String {
         """
         # No rules are set: every role with a password may log in from anywhere.
@@ -157,8 +166,8 @@ extension AccessPolicy {
         """
     }
 
-    /// Rules or maps without secrets. Comments are left out too, since a rule that was commented out still
-    /// has its password. The lines keep their numbers.
+    /// Returns the text of rules or maps with all secrets masked, so that any user may see it. Comments are
+    /// removed too, because a commented-out rule still contains its password. Line numbers are preserved.
     public static func forEverybody(_ text: String) throws(AccessError) -> String {
         try AccessLine.all(in: text).map { $0.forEverybody + String(repeating: "\n", count: $0.source.count) }
             .joined()

@@ -1,9 +1,12 @@
-/// A line of pg_hba.conf that is a rule. Postgres checks the options; this type knows whom the rule matches.
+/// A parsed rule of pg_hba.conf. This type knows which connections the rule matches. Validating the rule's
+/// authentication options is left to Postgres.
 package struct HBARule {
+    /// The connection type, which is the first field of a rule.
     package enum Kind: String, CaseIterable {
         case local, host, hostssl, hostnossl, hostgssenc, hostnogssenc
 
-        /// Whether it matches a TCP connection without GSSAPI encryption.
+        /// Whether this connection type matches a TCP connection that has no GSSAPI encryption. `tls` says
+        /// whether the connection uses TLS.
         func matches(tls: Bool) -> Bool {
             switch self {
             case .local, .hostgssenc: false
@@ -22,9 +25,9 @@ package struct HBARule {
 
     package let line: AccessLine
     package let kind: Kind
-    /// Nil for `local`.
+    /// The rule's client address field. It is nil for a `local` rule.
     let address: Address?
-    /// The method and its options.
+    /// The fields after the address: the authentication method, followed by its options.
     private let tail: [[AccessWord]]
 
     var databases: [AccessWord] { line.fields[1] }
@@ -51,7 +54,8 @@ package struct HBARule {
     init(_ line: AccessLine) throws(AccessError) {
         func wrong(_ reason: String) -> AccessError { AccessError(line: line.number, reason) }
         guard line.fields[0].count == 1, let kind = Kind(rawValue: line.fields[0][0].value) else {
-            // The word is not quoted: it may be the rest of a password on a line of its own.
+            // The error message does not repeat the invalid word, because the word may be the end of a
+            // password that was wrapped onto a line of its own.
             let kinds = Kind.allCases.map(\.rawValue).joined(separator: ", ")
             throw wrong("invalid connection type: a rule begins with one of \(kinds)")
         }
@@ -110,7 +114,7 @@ package struct HBARule {
         return .network(network)
     }
 
-    /// The addresses that it matches; none for `local`.
+    /// Returns the client networks that the rule matches. The result is empty for a `local` rule.
     func networks(_ own: OwnNetworks) -> [IPNetwork] {
         switch address {
         case .all: IPNetwork.everywhere
@@ -122,14 +126,15 @@ package struct HBARule {
         }
     }
 
-    /// Says so if the rule's host name has no address.
+    /// Returns a warning message if the rule's host name resolves to no usable address, and nil otherwise.
     package func unmatchedName(_ own: OwnNetworks) -> String? {
         guard let hostName, networks(own).isEmpty else { return nil }
         return "\(hostName) matches no client: none of its addresses resolves back to this name in reverse "
             + "DNS"
     }
 
-    /// The rule on one line, with another address, and without its comment.
+    /// Returns the rule as one line without its comment, with `address` in place of the rule's own address.
+    /// If `rejecting` is true, the method is replaced by `reject`.
     package func text(from address: IPNetwork, rejecting: Bool = false) -> String {
         let head = AccessLine.text(of: Array(line.fields[..<3]))
         return "\(head)  \(address)  \(rejecting ? "reject" : AccessLine.text(of: tail))"

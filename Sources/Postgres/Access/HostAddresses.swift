@@ -1,53 +1,60 @@
 package import Platform
 internal import Synchronization
 
-/// The addresses that the host names of members and in access rules stand for
+/// A cache of DNS results for members' host names and for the host names in access rules
 /// (docs/internals/access.md: Host names).
 ///
-/// Each name is looked up on a thread of its own, so that a silent name server delays no failover.
+/// Each name is resolved on its own thread, so that an unresponsive name server cannot delay a failover.
 package enum HostAddresses {
+    /// The resolved addresses, keyed by host name.
     typealias Table = [String: [IPNetwork]]
 
-    /// Stands before a name that is a member's `node_address`, and so needs no reverse look-up.
+    /// The prefix of a cache key that is a member's `node_address`. Unlike a name in an access rule, a
+    /// member's name needs no confirmation by reverse DNS.
     static let memberMark = "member "
     static let mostNames = 64
     private static let mostAddresses = 64
     private static let interval = Duration.seconds(10)
-    /// The first answer for a name is awaited for this long. Until it comes, the name matches no client.
+    /// How long a caller waits for the first DNS answer for a name. Until that answer arrives, the name
+    /// matches no client.
     private static let firstWait = Duration.seconds(2)
-    /// A name that nobody has asked about for this long begins anew.
+    /// How long a cache entry is kept after its name was last requested.
     private static let retention = Duration.seconds(60)
 
+    /// The cached addresses of one host name, and the timers of their refresh.
     private struct Entry {
         var addresses: [IPNetwork] = []
         var awaitedUntil = Deadline.after(firstWait)
         var keptUntil = Deadline.zero
-        /// Nil during a look-up.
+        /// The time at which the next DNS lookup is due. It is nil while a lookup is running.
         var nextLookUp: Instant? = .zero
     }
 
     private static let entries = Mutex<[String: Entry]>([:])
-    /// What the generated pg_hba of each data directory was written with.
+    /// The DNS results with which the generated pg_hba.conf was last written, keyed by data directory.
     private static let written = Mutex<[String: Table]>([:])
 
-    /// The last good answers for members' names, which count until a look-up succeeds.
+    /// The last successful DNS results for members' host names. A new cache entry uses these results until
+    /// its own lookup succeeds.
     private static let remembered = Mutex<Table>([:])
 
-    /// Takes the answers that an earlier agent has had.
+    /// Seeds the cache with the members' addresses that an earlier run of the agent resolved.
     package static func remember(_ members: [String: [SocketAddress]]) {
         remembered.withLock { table in
             for (name, found) in members { table[memberMark + name] = networks(found) }
         }
     }
 
-    /// The numeric addresses of a member's `node_address`; none when its name was never resolved.
+    /// Returns the numeric addresses of a member's `node_address`. The result is empty if the host name has
+    /// never been resolved.
     package static func ofMember(at host: String) -> [String] {
         var own = OwnNetworks()
         own.resolve(members: [host])
         return own.numeric(host)
     }
 
-    /// The parameters with which libpq reaches a member without a name server.
+    /// Returns the `host` and `hostaddr` parameters with which libpq can connect to a member without a DNS
+    /// lookup of its own. Only `host` is returned if the address is numeric or has never been resolved.
     static func parameters(ofMemberAt host: String) -> [String: String] {
         let addresses = ofMember(at: host)
         if addresses.isEmpty || addresses == [host] { return ["host": host] }
@@ -74,13 +81,15 @@ package enum HostAddresses {
         written.withLock { $0[instance.dataDirectory] = table }
     }
 
-    /// Whether a name in the generated pg_hba has other addresses now. This call does not wait.
+    /// Whether a host name now resolves to other addresses than those in the generated pg_hba.conf. This call
+    /// does not block.
     static func hasDrifted(_ instance: PostgresInstance) -> Bool {
         let table = lastWritten(for: instance)
         return !table.isEmpty && renew(Set(table.keys)) != table
     }
 
-    /// Begins the look-ups that are due, and returns what is known so far.
+    /// Starts the DNS lookups that are due for `names`, and returns the cached addresses without waiting for
+    /// the lookups.
     private static func renew(_ names: Set<String>) -> Table {
         var (table, due): (Table, [String]) = ([:], [])
         entries.withLock { all in
@@ -123,7 +132,10 @@ package enum HostAddresses {
         return answer.failure == nil ? answer.addresses : nil
     }
 
-    /// - Parameter found: nil keeps the last answer.
+    /// Stores the result of a DNS lookup of `name`, and schedules the next lookup.
+    ///
+    /// - Parameter found: The resolved addresses, or nil if the lookup failed. After a failure the previous
+    ///   addresses are kept.
     private static func take(_ found: [SocketAddress]?, of name: String) {
         let addresses = found.map(networks)
         if let addresses, name.hasPrefix(memberMark) { remembered.withLock { $0[name] = addresses } }

@@ -3,8 +3,9 @@ package import Platform
 
 /// A range of IPv4 or IPv6 addresses with a common prefix.
 package struct IPNetwork: Hashable, Comparable, CustomStringConvertible {
-    /// Four or sixteen, with zeros after the prefix.
+    /// The bytes of the network address: 4 for IPv4, or 16 for IPv6. All bits after the prefix are zero.
     let bytes: [UInt8]
+    /// The length of the prefix, in bits.
     let length: Int
 
     static let everywhere = [4, 16].map { IPNetwork([UInt8](repeating: 0, count: $0), length: 0) }
@@ -18,7 +19,8 @@ package struct IPNetwork: Hashable, Comparable, CustomStringConvertible {
         self.length = length
     }
 
-    /// One numeric address.
+    /// Creates the network that contains only the given numeric address. Returns nil if the text is not a
+    /// numeric IP address.
     package init?(address: String) {
         switch address.hasPrefix("[") ? nil : SocketAddress(host: address, port: 0) {
         case .ipv4(let bytes, _), .ipv6(let bytes, _, _): self.init(bytes, length: bytes.count * 8)
@@ -26,7 +28,8 @@ package struct IPNetwork: Hashable, Comparable, CustomStringConvertible {
         }
     }
 
-    /// Nil unless the mask is of the same family, and ones followed by zeros.
+    /// Creates a network from an address and a netmask. Returns nil unless the mask has the same IP version
+    /// as the address and consists of one bits followed by zero bits.
     package init?(_ address: [UInt8], mask: [UInt8]) {
         let length = mask.reduce(0) { $0 + $1.nonzeroBitCount }
         guard mask == address.indices.map({ Self.mask(length, at: $0) }) else { return nil }
@@ -47,7 +50,8 @@ package struct IPNetwork: Hashable, Comparable, CustomStringConvertible {
         return true
     }
 
-    /// An IPv4 address in place of its IPv6 form, `::ffff:10.0.0.1`.
+    /// The plain IPv4 address if this value is an IPv4-mapped IPv6 address such as `::ffff:10.0.0.1`. Any
+    /// other value is returned unchanged.
     var unmapped: IPNetwork {
         let isMapped = length == 128 && bytes.starts(with: [UInt8](repeating: 0, count: 10) + [255, 255])
         return isMapped ? IPNetwork(Array(bytes[12...]), length: 32) : self
@@ -61,7 +65,7 @@ package struct IPNetwork: Hashable, Comparable, CustomStringConvertible {
     var host: String { first.host }
     package var description: String { "\(host)/\(length)" }
 
-    /// A network comes right before those that it contains.
+    /// Orders networks so that each network comes immediately before the networks that it contains.
     package static func < (left: IPNetwork, right: IPNetwork) -> Bool {
         if left.bytes.count != right.bytes.count { return left.bytes.count < right.bytes.count }
         if left.bytes == right.bytes { return left.length < right.length }
@@ -69,37 +73,41 @@ package struct IPNetwork: Hashable, Comparable, CustomStringConvertible {
     }
 }
 
-/// What `samehost`, `samenet` and host names stand for on this machine.
+/// The addresses that `samehost`, `samenet` and host names in pg_hba.conf resolve to on this machine.
 package struct OwnNetworks {
     var hosts: [IPNetwork] = []
     var subnets: [IPNetwork] = []
     var named: HostAddresses.Table = [:]
 
-    /// Adds the host names of these rules. This call may wait for a name server.
+    /// Resolves the host names in `rules` and adds them to `named`. This call may block on DNS.
     mutating func resolve(_ rules: [HBARule]) {
         let missing = Set(rules.compactMap(\.hostName)).subtracting(named.keys)
         named.merge(HostAddresses.table(of: missing)) { $1 }
     }
 
-    /// Adds those addresses of members that are host names. This call may wait for a name server.
+    /// Resolves those member addresses in `hosts` that are host names, and adds them to `named`. This call
+    /// may block on DNS.
     mutating func resolve(members hosts: some Sequence<String>) {
         let names = hosts.filter { IPNetwork(address: $0) == nil }.map { HostAddresses.memberMark + $0 }
         named.merge(HostAddresses.table(of: Set(names).subtracting(named.keys))) { $1 }
     }
 
-    /// What a member's `node_address` stands for. A name's loopback addresses are not that machine's.
+    /// Returns the IP addresses of a member's machine, given the member's `node_address`. If a host name
+    /// resolves to loopback addresses, they are left out, because they do not identify the member's machine.
     func addresses(ofMemberAt host: String) -> [IPNetwork] {
         if let address = IPNetwork(address: host) { return [address.unmapped] }
         return named[HostAddresses.memberMark + host, default: []].filter { !$0.isLoopback }
     }
 
-    /// The same as text, with loopback addresses: members that share a machine come from those.
+    /// Returns the IP addresses of a member's `node_address` as text. Loopback addresses are included,
+    /// because members that share a machine connect to each other from loopback addresses.
     func numeric(_ host: String) -> [String] {
         if SocketAddress(host: host, port: 0) != nil { return [host] }
         return named[HostAddresses.memberMark + host, default: []].map(\.host)
     }
 
-    /// Whether an interface of this machine has that numeric address.
+    /// Whether a network interface of this machine has the given numeric address. Every loopback address
+    /// counts.
     package static func has(_ address: String) throws(SystemError) -> Bool {
         guard let wanted = IPNetwork(address: address)?.unmapped else { return false }
         if wanted.isLoopback { return true }
@@ -124,7 +132,7 @@ package struct OwnNetworks {
             let host = IPNetwork(address, length: address.count * 8)
             let subnet = bytes(of: current.ifa_netmask).flatMap { IPNetwork(address, mask: $0) } ?? host
             own.hosts.append(host)
-            // Postgres takes a mask of zeros for a single address.
+            // Postgres treats an all-zero netmask as a single address, so this code does the same.
             own.subnets.append(subnet.length == 0 ? host : subnet)
         }
         return own

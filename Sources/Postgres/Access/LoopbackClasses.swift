@@ -1,14 +1,21 @@
 internal import Platform
 internal import Supervision
 
-/// The aliases of the clients that reach a member's proxy by loopback or its Unix socket
-/// (docs/internals/access.md: Local clients of a member without data).
+/// Assigns alias addresses to local clients, which reach a member's proxy over loopback or over the proxy's
+/// Unix socket (docs/internals/access.md: Local clients of a member without data).
+///
+/// An *alias* is a loopback address from which the proxy connects to Postgres, so that pg_hba.conf can tell
+/// which *class* (range of client addresses, see `ClientClasses`) the client belongs to. A local client of a
+/// member without Postgres belongs to two classes: that of its loopback address, and that of the member's own
+/// address. Such a client gets a separate alias, which has the rules of both classes.
 package struct LoopbackClasses {
     private static let mostBytes = 100 << 10
 
-    /// The file that the proxy reads: a member, a network and an alias on each line.
+    /// The contents of the file that the proxy reads. Each line has a member name, a loopback network and an
+    /// alias.
     private(set) var text = ""
-    /// The rules for each alias that no ordinary class has, and its refusal.
+    /// The pg_hba.conf lines for the aliases that this type adds to those of `ClientClasses`. The rules for
+    /// each alias are followed by a `reject` line for that alias.
     private(set) var hbaLines: [String] = []
 
     package static func file(_ instance: PostgresInstance) -> String {
@@ -30,7 +37,8 @@ package struct LoopbackClasses {
                     text += "\(member) \(network) \(ordinary.host)\n"
                     continue
                 }
-                // The alias depends on exactly the classes that it unites, so it never changes its meaning.
+                // The alias is a hash of exactly the classes that it combines, so the same alias never comes
+                // to mean a different set of clients.
                 let name = "local \(ordinary) \(machine.compactMap(classes.alias))"
                 let alias = aliases[name] ?? ClientClasses.alias(name, besides: &taken)
                 text += "\(member) \(network) \(alias.host)\n"
@@ -49,7 +57,8 @@ package struct LoopbackClasses {
         )
     }
 
-    /// The alias that the proxy takes from this file.
+    /// Returns the alias that the proxy would use for `client` on `member`, given the contents of the proxy's
+    /// file in `text`. Returns nil if no line of the file matches.
     static func alias(of client: IPNetwork, on member: String, in text: String) -> IPNetwork? {
         let words = text.split(separator: "\n").map { $0.split(separator: " ").map(String.init) }
         let holding = Set((0...client.length).map { IPNetwork(client.bytes, length: $0).description })
@@ -59,10 +68,12 @@ package struct LoopbackClasses {
 }
 
 extension HBARule {
-    /// The client's machine vouches for it, and the client proves nothing.
+    /// Whether the rule's method relies on the client's machine instead of on credentials from the client.
     var trustsMachine: Bool { ["trust", "ident", "peer"].contains(method) }
 
-    /// Whether the rule is for a loopback client of a member without data, which has these addresses.
+    /// Whether the rule applies to a client that connects from `loopback` to a member without Postgres.
+    /// `machine` holds that member's own addresses. A `trust` or `ident` rule for a loopback address does not
+    /// apply, because the client is not on the machine that runs Postgres.
     fileprivate func applies(to loopback: IPNetwork, on machine: [IPNetwork], _ own: OwnNetworks) -> Bool {
         address == .all
             || networks(own).contains { network in

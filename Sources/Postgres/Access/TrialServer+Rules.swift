@@ -1,8 +1,12 @@
 internal import Platform
 
-/// Has a trial server load access rules, without their coming into force anywhere.
+/// Validates access rules by loading them into a trial server, which is a temporary Postgres without data.
+/// The rules do not take effect on any real server.
 extension TrialServer {
-    /// - Returns: why the rules could not be tried; nil when they were loaded.
+    /// Loads the rules and user name maps of `client` into a trial server.
+    ///
+    /// - Returns: The reason why the rules could not be tested, or nil if Postgres loaded them.
+    /// - Throws: The first error that Postgres found in the rules or maps.
     package func obstacle(toLoading client: ClientRules) throws(AccessError) -> String? {
         let refusal: AccessError?
         do {
@@ -20,7 +24,8 @@ extension TrialServer {
 
     private func writeSettings(in directory: String, for client: ClientRules) throws {
         var settings = [("max_connections", "10")]
-        // Postgres checks a rule's validator against this setting.
+        // Postgres checks the validator of an `oauth` rule against this setting, so the trial server needs
+        // the member's value.
         if instance.version.major >= 18, client.rules.contains(where: { $0.method == "oauth" }) {
             let name = "oauth_validator_libraries"
             settings.append((name, try setting(name)))
@@ -30,11 +35,12 @@ extension TrialServer {
             AccessRules.text(settings.map { "\($0) = '\($1.escaped("\\'"))'" }))
     }
 
-    /// Not every message of Postgres names its line, so the line is found by bisection.
+    /// Returns the first error that Postgres finds in the rules or maps, or nil if both load. Some of
+    /// Postgres's messages have no line number, so the faulty line is found by bisection.
     private func firstError(_ client: ClientRules, in directory: String) throws -> AccessError? {
         let (hba, ident) = (client.hbaLines, client.identLines)
         func failure(aboutFirst count: Int) throws -> String? {
-            // Postgres refuses a pg_hba without rules.
+            // Postgres refuses a pg_hba.conf that has no rules, so the file always begins with a dummy rule.
             try Files.replace(
                 directory + "/pg_hba.conf", AccessRules.text(["local all all reject"] + hba.prefix(count)))
             try Files.replace(
@@ -46,7 +52,8 @@ extension TrialServer {
         guard var message = try failure(aboutFirst: bad) else { return nil }
         while bad - good > 1 {
             let middle = (good + bad) / 2
-            // The rules are known to be wrong, whether or not there is time to find the line.
+            // If a further start fails, for example because time has run out, the rules are still known to be
+            // wrong. The error is then reported without a line number.
             let found: String?
             do { found = try failure(aboutFirst: middle) } catch {
                 return AccessError(Self.withoutValues(message))
@@ -61,7 +68,8 @@ extension TrialServer {
         return AccessError(line: rule.line.number, mayTell ? message : Self.withoutValues(message))
     }
 
-    /// Hides all that a message quotes, but for the names of methods and options.
+    /// Returns `message` with its quoted parts hidden, because they may contain secrets. The message is
+    /// returned unchanged if it quotes only the names of authentication methods and options.
     static func withoutValues(_ message: String) -> String {
         let parts = message.split(separator: "\"", omittingEmptySubsequences: false)
         let isHarmless = parts.indices.allSatisfy { index in
@@ -70,7 +78,9 @@ extension TrialServer {
         return isHarmless ? message : "\(parts[0])\"…\"\(parts.count > 2 ? parts[parts.count - 1] : "")"
     }
 
-    /// - Returns: the first complaint about the two files; nil when both were loaded.
+    /// Starts the trial server once with the pg_hba.conf and pg_ident.conf in `directory`.
+    ///
+    /// - Returns: Postgres's first error message about either file, or nil if both files were loaded.
     private func start(in directory: String) throws -> String? {
         let run = try run(in: directory, [])
         let (lines, isLoaded) = (run.serverLog.split(separator: "\n"), run.failure == nil)
@@ -82,7 +92,8 @@ extension TrialServer {
                 "starting a temporary Postgres to test the access rules",
                 fatal ?? "\(run.failure ?? .unknown)")
         }
-        // The trial server has no certificate, and Postgres loads a `hostssl` line all the same.
+        // The message "SSL is disabled" is ignored. It appears only because the trial server has no
+        // certificate, and Postgres loads the `hostssl` line regardless.
         let failure = lines.lazy.compactMap {
             $0.wholeMatch(of: #/postmaster (?:F0000|2201B) LOG:  (.*)/#)?.1
         }

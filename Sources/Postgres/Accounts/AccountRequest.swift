@@ -1,4 +1,5 @@
-/// One command on roles or databases, as it travels from the command line to the primary's agent.
+/// A command that lists or changes roles or databases, in the form in which the command line sends it to the
+/// primary's agent.
 public struct AccountRequest: Hashable, Codable, Sendable {
     public enum Action: String, Hashable, Codable, Sendable {
         case listUsers = "listUsers"
@@ -9,7 +10,8 @@ public struct AccountRequest: Hashable, Codable, Sendable {
         case dropDatabase = "dropDatabase"
         case attach = "attach"
         case detach = "detach"
-        /// For a standby, after `dropUser` or `detach`. The name is the outcome's `roleID`.
+        /// Terminates a role's sessions on a standby, after `dropUser` or `detach` has run on the primary.
+        /// For this action, `name` holds the `roleID` from the `AccountOutcome` of that earlier command.
         case endSessions = "endSessions"
     }
 
@@ -23,9 +25,10 @@ public struct AccountRequest: Hashable, Codable, Sendable {
     public init(_ action: Action, _ name: String = "") { (self.action, self.name) = (action, name) }
 }
 
-/// What came of an `AccountRequest`.
+/// The result of an `AccountRequest`.
 public struct AccountOutcome: Hashable, Codable, Sendable {
-    /// A user with its databases, or a database with its users.
+    /// One row of a listing: either a user with the databases that the user may connect to, or a database
+    /// with the users that may connect to it.
     struct Entry: Hashable, Codable, Sendable {
         var name: String
         var related: [String]
@@ -35,9 +38,9 @@ public struct AccountOutcome: Hashable, Codable, Sendable {
         var size: String?
     }
 
-    /// A `PostgresError`.
+    /// A `PostgresError` in a form that can be encoded as JSON.
     struct Failure: Hashable, Codable, Sendable {
-        /// The SQLSTATE, or one of the words in `kinds`.
+        /// The SQLSTATE if the server reported the error, and otherwise one of the keys of `kinds`.
         var kind: String
         var doing: String
         var message: String
@@ -49,9 +52,10 @@ public struct AccountOutcome: Hashable, Codable, Sendable {
     ]
 
     var entries: [Entry] = []
-    /// The new password of an attached app.
+    /// The new password of the app's role. It is set only by the action `attach`.
     public internal(set) var password: String?
-    /// The ID by which sessions know a role that can no longer log in.
+    /// The OID of the role that `dropUser` or `detach` has locked out, with which standbys can find the
+    /// role's remaining sessions. It is nil for other actions.
     public internal(set) var roleID: String?
     var failure: Failure?
 

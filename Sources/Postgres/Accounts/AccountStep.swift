@@ -1,14 +1,16 @@
-/// One exchange between the command line and the agent that carries an `AccountRequest` out
+/// One message from the command line to the agent that executes an `AccountRequest`
 /// (docs/internals/postgres.md: Users and databases).
 ///
-/// A step without a ticket only fetches one. The first step with that ticket starts the work, and all others
-/// ask how far it is. So any step may be lost or repeated.
+/// A message without a ticket only asks the agent for a ticket, which is a random identifier for the request.
+/// The first message with that ticket starts the work, and later messages poll for the result. The work
+/// therefore runs at most once, even if messages are lost or repeated.
 public struct AccountStep: Hashable, Codable, Sendable {
     public var request: AccountRequest
-    /// Nil stands for the open primary.
+    /// The name of the member that the message is for. If it is nil, the message goes to the primary that
+    /// currently accepts writes.
     public var member: String?
     public var ticket: String?
-    /// How many bytes of the outcome have arrived.
+    /// The number of bytes of the JSON-encoded result that the command line has already received.
     public var offset = 0
 
     public init(_ request: AccountRequest, member: String?) {
@@ -16,28 +18,30 @@ public struct AccountStep: Hashable, Codable, Sendable {
     }
 }
 
-/// The answer to an `AccountStep`.
+/// An agent's reply to an `AccountStep` or a `RelayStep`.
 public struct AccountProgress: Hashable, Codable, Sendable {
+    /// The kind of reply, which determines the meaning of `text`.
     public enum State: String, Hashable, Codable, Sendable {
-        /// The text is a new ticket.
+        /// The agent has issued a new ticket, which is in `text`.
         case ticket = "ticket"
-        /// Nothing was done or will be done for this ticket. The text says why.
+        /// The agent has done nothing for this ticket, and will do nothing for it. The reason is in `text`.
         case notNow = "notNow"
-        /// The member's agent does not know this request.
+        /// The member's agent is of an older release that does not support this request.
         case olderAgent = "olderAgent"
-        /// The member did not answer this step.
+        /// The member's agent did not reply to the message.
         case silent = "silent"
         case running = "running"
-        /// The text is the next part of the outcome's JSON, in Base64.
+        /// The reply carries the next chunk of the JSON-encoded result in `text`, in Base64.
         case part = "part"
         case lastPart = "lastPart"
-        /// The member does not know the ticket any more. The work may have been done.
+        /// The member's agent no longer knows the ticket, for example after a restart. The work may or may
+        /// not have been done.
         case forgotten = "forgotten"
     }
 
     public var state: State
     public var text: String
-    /// The member that the next steps go to.
+    /// The name of the member to which the following messages must be sent.
     public var member: String?
 
     public init(_ state: State, _ text: String = "") { (self.state, self.text) = (state, text) }

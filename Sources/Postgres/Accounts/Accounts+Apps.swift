@@ -1,22 +1,25 @@
 internal import Platform
 
-/// An app has a role and a database of the same name. A detached app keeps both, with all grants, but its
-/// role is renamed and cannot log in.
+/// Implements `matriarch attach` and `matriarch detach`. An attached app has a role and a database of the
+/// same name. A detached app keeps its role, its database and all grants, but the role is renamed and cannot
+/// log in.
 extension Accounts {
-    /// The name of an app's role and database: my_shop for `My-Shop`, as on Fly.
+    /// Returns the name of an app's role and database. For example, the app `My-Shop` gets `my_shop`, as it
+    /// does on Fly.io.
     public static func name(ofApp app: String) -> String {
         String(app.lowercased().map { $0 == "-" ? "_" : $0 })
     }
 
-    /// The name of an app's role while the app is detached.
+    /// Returns the name that an app's role has while the app is detached.
     public static func detachedName(_ name: String) -> String { name + "_detached" }
 
-    /// Makes a role and a database, or gives a detached app back what it had.
+    /// Creates a role and a database for an app, or gives a detached app its role and database back.
     ///
-    /// Both are made for a detached app, which is attached in one step: what is left of an attempt that broke
-    /// off is a detached app, and the next one goes on with it.
+    /// A new app is first created in the detached state, and then attached in a single transaction. An
+    /// interrupted attempt therefore leaves a detached app behind, and the next attempt continues from that
+    /// state.
     ///
-    /// - Returns: its new password.
+    /// - Returns: The new password of the app's role.
     public func attach(_ name: String, isSuperuser: Bool) throws(PostgresError) -> String {
         let kept = try findDetached(name)
         let password = SecureRandom.password()
@@ -31,7 +34,8 @@ extension Accounts {
                 undoing.append("drop role \(detached)")
             }
             if !kept.hasDatabase {
-                // A session that got in before the database is isolated would stay.
+                // An isolated database accepts no connections until CONNECT is revoked from PUBLIC. Otherwise
+                // another role could connect first, and its session would stay open.
                 try ask("create database \(role) owner \(detached) allow_connections \(!isIsolated)")
                 undoing.append("drop database \(role)")
             }
@@ -45,7 +49,8 @@ extension Accounts {
             ]
             try askAtOnce(opening + (isIsolated ? isolating : []))
         } catch {
-            // If the session is lost, this fails too, and the next attempt finds the leftovers.
+            // If the session was lost, this cleanup fails too. The next attempt then reuses the leftover role
+            // and database.
             for statement in undoing.reversed() { _ = try? ask(statement) }
             throw error
         }
@@ -57,7 +62,8 @@ extension Accounts {
         return try RoleMarker.isolatesApplications(by: session, until: .after(.seconds(10)))
     }
 
-    /// Finds the role and database of a detached app. The call is refused when the name is taken.
+    /// Looks up the role and the database that a detached app has left behind. Throws if an attached app, or
+    /// an unrelated role or database, already uses the name.
     private func findDetached(_ name: String) throws(PostgresError) -> (role: Role?, hasDatabase: Bool) {
         let doing = "attaching \(name)"
         let detached = Accounts.detachedName(name)
@@ -85,9 +91,10 @@ extension Accounts {
         return (role, owner != nil)
     }
 
-    /// Ends an app's sessions and forbids its logins. An interrupted call can be repeated.
+    /// Detaches an app: forbids logins of the app's role, terminates its sessions, and renames the role. It
+    /// is safe to repeat an interrupted call.
     ///
-    /// - Returns: the role's OID, for `endSessions`.
+    /// - Returns: The role's OID, which the caller passes to `endSessions` on the standbys.
     public func detach(_ name: String) throws(PostgresError) -> String {
         let doing = "detaching \(name)"
         let detached = Accounts.detachedName(name)

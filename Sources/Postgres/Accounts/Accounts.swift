@@ -1,31 +1,35 @@
 internal import Platform
 internal import Supervision
 
-/// The roles and databases of a cluster, looked after through a session with its primary.
+/// Manages a cluster's roles and databases through a SQL session with the primary.
 ///
-/// For one thread. Errors of the kinds `.lost` and `.timedOut` leave open whether a change was made.
+/// An instance must be used by one thread only. After an error of the kind `.lost` or `.timedOut`, it is
+/// unknown whether the change was made.
 public struct Accounts {
-    /// The timeout of one statement. Dropping a database waits for a checkpoint, and every commit waits for
-    /// its standbys.
+    /// The timeout of one statement. It is long because dropping a database waits for a checkpoint, and every
+    /// commit waits for the synchronous standbys.
     private static let timeout = Duration.seconds(120)
 
     private let parameters: [String: String]
     private let loginTime: Duration
-    /// These roles are never dropped or renamed.
+    /// The names of the roles that must never be dropped or renamed.
     private let neededRoles: Set<String>
     let session: Connection
     let cluster: Cluster?
 
-    /// What an agent knows from the cluster's document, and a client does not.
+    /// Information from the replicated cluster state. It is available when an agent runs the statements, but
+    /// not when the command line connects directly as a client.
     struct Cluster {
         let credentials: Credentials
         let isolatesApplications: Bool
     }
 
+    /// Opens a session with the primary.
+    ///
     /// - Parameters:
-    ///   - target: libpq's keywords that say where the primary is reached, and as whom: a superuser.
-    ///   - neededRoles: those that the cluster can't do without.
-    ///   - loginTime: how long a login may take.
+    ///   - target: The libpq connection parameters for the primary. The user must be a superuser.
+    ///   - neededRoles: The roles that the cluster depends on, which must not be dropped or renamed.
+    ///   - loginTime: The timeout of each login.
     public init(
         _ target: [String: String], neededRoles: Set<String>, loginTime: Duration
     ) throws(PostgresError) {
@@ -35,11 +39,13 @@ public struct Accounts {
     init(
         _ target: [String: String], neededRoles: Set<String>, loginTime: Duration, cluster: Cluster?
     ) throws(PostgresError) {
-        // Under this name a switchover drains the session as a client's.
+        // This application name differs from the agent's, so a switchover treats the session like any
+        // client's and waits for its transaction to finish.
         let own = [
             "application_name": "matriarch",
             "options": (target["options"] ?? SessionOptions.ofEveryMajor) + Accounts.settings,
-            // Names are the same bytes in every database, whatever its encoding: nothing may convert them.
+            // SQL_ASCII turns off encoding conversion. Role and database names must be the same bytes in
+            // every database, whatever the encoding of that database.
             "client_encoding": "SQL_ASCII",
         ]
         var parameters = target.merging(own) { $1 }
@@ -55,13 +61,15 @@ public struct Accounts {
         self.neededRoles = neededRoles.union([target["user"]].compactMap(\.self))
     }
 
-    /// Acknowledged changes are durable, whatever is set for the role. The server times out lock waits only,
-    /// because a commit that is cancelled while it waits for standbys would be reported as done.
+    /// The session options for all statements. `synchronous_commit=on` makes acknowledged changes durable,
+    /// whatever is configured for the role. The server gets only a lock timeout and no statement timeout,
+    /// because a commit that is cancelled while it waits for standbys would be reported as successful.
     private static let settings = SessionOptions.text(["synchronous_commit=on", "lock_timeout=10s"])
 
-    /// Tries a login.
+    /// Tests whether a login with the given libpq parameters succeeds.
     ///
-    /// - Returns: why it fails; nil when it succeeds, or when the database takes nobody.
+    /// - Returns: The error of the failed login. It is nil if the login succeeds, or if the database accepts
+    ///   no connections from anybody.
     public static func refusal(of login: [String: String], within time: Duration) -> PostgresError? {
         let parameters = login.merging(["application_name": "matriarch"]) { $1 }
         do {
@@ -70,13 +78,13 @@ public struct Accounts {
         } catch { return error.state?.isClosedDatabase == true ? nil : error }
     }
 
-    // MARK: users
+    // MARK: Users
 
     /// A role that may log in.
     public struct User: Hashable, Sendable, Encodable {
         public let username: String
         public let superuser: Bool
-        /// The databases that the user may connect to, without templates.
+        /// The names of the databases that the user may connect to, excluding template databases.
         public fileprivate(set) var databases: [String]
     }
 
@@ -105,20 +113,22 @@ public struct Accounts {
         try ask("create role \(role) login \(isSuperuser ? "" : "no")superuser password '\(verifier)'")
     }
 
-    /// Revokes a role's grants and drops the role. The call is refused while the role owns something.
+    /// Revokes a role's privileges and drops the role. Throws if the role still owns any object.
     ///
-    /// - Returns: the role's OID, for `endSessions`.
+    /// - Returns: The role's OID, which the caller passes to `endSessions` on the standbys.
     public func dropUser(_ name: String) throws(PostgresError) -> String {
         let doing = "dropping \(name)"
         guard let role = try findRole(name, doing) else {
             throw PostgresError.refused(doing, "there is no such role")
         }
         if let error = try refusal(toDropping: role, doing) { throw error }
-        // This comes before any change, because one of the databases may refuse connections.
+        // Test the connection to each affected database before changing anything, because one of the
+        // databases may refuse connections.
         let elsewhere = try otherDatabases(thatKnow: role)
         for database in elsewhere { _ = try openSession(in: database) }
         try shutOut(role)
-        // Objects that the role has created in the meantime would be dropped with its grants.
+        // Check ownership again. The role may have created objects since the first check, and `drop owned`
+        // would drop those objects together with the privileges.
         if let error = try refusal(toDropping: role, doing) {
             try letIn(role)
             throw error
@@ -132,9 +142,11 @@ public struct Accounts {
 
     private func dropGrants(_ role: Role, _ elsewhere: [String]) throws(PostgresError) {
         let dropping = "drop owned by \(role.quoted)"
-        // In this database the statement also revokes the grants on databases themselves.
+        // Besides the privileges inside the current database, `drop owned` also revokes the role's privileges
+        // on the databases themselves.
         try ask(dropping)
-        // One at a time: there may be more databases than sessions left.
+        // Only one extra session is open at a time, because there may be more databases than free connection
+        // slots.
         for database in elsewhere {
             let target = try openSession(in: database)
             _ = try target.query(dropping, until: .after(Accounts.timeout))
@@ -148,7 +160,8 @@ public struct Accounts {
     }
 
     private func refusal(toDropping role: Role, _ doing: String) throws(PostgresError) -> PostgresError? {
-        // Default privileges and user mappings are of no use to others, and can't be given to them.
+        // Default privileges and user mappings do not prevent the drop. They are of no use to other roles,
+        // and their ownership cannot be transferred.
         let rows = try ask(
             """
             select distinct coalesce(d.datname, 'tablespaces or subscriptions')
@@ -174,7 +187,7 @@ public struct Accounts {
         return rows.firstColumn
     }
 
-    // MARK: databases
+    // MARK: Databases
 
     public struct Database: Hashable, Sendable, Encodable {
         private enum CodingKeys: String, CodingKey {
@@ -185,7 +198,7 @@ public struct Accounts {
         public let name: String
         public let owner: String
         public let bytes: Int64
-        /// The size as Postgres prints it: "7453 kB".
+        /// The size of the database as `pg_size_pretty` formats it, for example "7453 kB".
         public let size: String
         /// The roles that may log in and connect to the database.
         public fileprivate(set) var users: [String]
@@ -217,7 +230,10 @@ public struct Accounts {
         return databases
     }
 
-    /// - Parameter owner: nil stands for the connected role; in an agent for the operator's, while it exists.
+    /// Creates a database.
+    ///
+    /// - Parameter owner: The role that will own the database. If it is nil, an agent uses the operator's
+    ///   role as long as that role exists. In all other cases the connected role becomes the owner.
     public func createDatabase(_ name: String, owner: String?) throws(PostgresError) {
         let database = try Identifier.quoted(name)
         guard let owner = owner == nil ? try existingOperatorRole() : owner else {
@@ -233,7 +249,10 @@ public struct Accounts {
         return try ask("select rolname from pg_roles where rolname = $1::text", [role]).value
     }
 
-    /// - Parameter isForced: ends the sessions in it, for which it is refused otherwise.
+    /// Drops a database, unless the cluster needs it.
+    ///
+    /// - Parameter isForced: Whether to terminate the sessions that are connected to the database. If it is
+    ///   false, Postgres refuses the drop while such sessions exist.
     public func dropDatabase(_ name: String, isForced: Bool) throws(PostgresError) {
         if name == AgentDatabase.usual || name == session.database {
             throw PostgresError.refused("dropping \(name)", "the cluster needs that database")
@@ -242,7 +261,7 @@ public struct Accounts {
         try ask("drop database \(database)\(isForced ? " with (force)" : "")")
     }
 
-    // MARK: the work
+    // MARK: Shared functions
 
     struct Role {
         let oid: String
@@ -258,18 +277,20 @@ public struct Accounts {
 
     /// Runs several statements as one transaction.
     func askAtOnce(_ statements: [String]) throws(PostgresError) {
-        // Statements that are sent as one text are one transaction, which the server commits before it
-        // answers the last.
+        // Postgres runs all statements of one query string in a single transaction, and commits that
+        // transaction before it replies to the last statement.
         _ = try session.command(statements.joined(separator: "; "), until: .after(Accounts.timeout))
     }
 
-    /// Returns nil when there is no such role.
+    /// Looks up the role called `name`, and returns nil if it does not exist. `doing` describes the operation
+    /// for error messages.
     ///
-    /// - Throws: also for a role that must not be changed here.
+    /// - Throws: If the query fails, or if the role is protected and must not be changed.
     func findRole(_ name: String, _ doing: String) throws(PostgresError) -> Role? {
         let quoted = try Identifier.quoted(name)
-        // OIDs below that number belong to built-in roles and the bootstrap superuser. A client learns the
-        // agents' roles from their lines in pg_hba, whatever this node's settings call them.
+        // OIDs below 16384 belong to the built-in roles and the bootstrap superuser, which are protected.
+        // When this code runs outside an agent, it recognizes the agents' roles by their lines in
+        // pg_hba.conf, because this node's settings may name different roles.
         let rows = try ask(
             """
             select oid, rolcanlogin, oid < 16384 or $2::boolean and rolreplication and rolname in
@@ -287,7 +308,8 @@ public struct Accounts {
         return Role(oid: oid, quoted: quoted, canLogin: row[1] == "t", isSuperuser: row[3] == "t")
     }
 
-    /// When this returns, the role has no session on the primary and cannot open one.
+    /// Forbids logins of `role` and terminates its sessions. After a successful return, the role has no
+    /// session on the primary and cannot open one.
     func shutOut(_ role: Role) throws(PostgresError) {
         try ask("alter role \(role.quoted) nologin")
         do throws(PostgresError) { try endSessions(of: role.oid) } catch {
@@ -296,8 +318,9 @@ public struct Accounts {
         }
     }
 
-    /// Ends a role's sessions until the server, which may be a standby, knows that the role may not log in.
-    /// They are ended repeatedly, because a login may have been in progress.
+    /// Terminates the sessions of the role with the given OID, and repeats until no session is left and the
+    /// server sees that the role may not log in. A standby sees that only after it has replayed the change.
+    /// Repeating also catches a login that was in progress.
     func endSessions(of oid: String) throws(PostgresError) {
         let deadline = Deadline.after(.seconds(20))
         let ending = """
@@ -311,15 +334,16 @@ public struct Accounts {
         }
     }
 
-    /// Takes back what `shutOut` did.
+    /// Undoes `shutOut`: allows `role` to log in again if it could log in before.
     private func letIn(_ role: Role) throws(PostgresError) {
         if role.canLogin { try ask("alter role \(role.quoted) login") }
     }
 }
 
-/// A name within a statement, where it can't be a parameter.
+/// Quotes SQL identifiers, which cannot be passed to a statement as query parameters.
 enum Identifier {
-    /// The limit in bytes. Postgres would truncate a longer name and so mean another object.
+    /// The maximum length of an identifier, in bytes. Postgres would truncate a longer name, which could then
+    /// refer to a different object.
     private static let longest = 63
 
     static func quoted(_ name: String) throws(PostgresError) -> String {
@@ -328,7 +352,8 @@ enum Identifier {
                 "the name '\(name)'", "a name must be 1 to \(longest) bytes long and contain no NUL character"
             )
         }
-        // By scalars: a quote with an accent on it is another Character, and a quote to Postgres.
+        // Quotes are doubled per Unicode scalar, not per `Character`. Swift treats a quote followed by a
+        // combining accent as a different character, but Postgres still sees a quote.
         return "\"" + name.unicodeScalars.map { $0 == "\"" ? "\"\"" : String($0) }.joined() + "\""
     }
 }

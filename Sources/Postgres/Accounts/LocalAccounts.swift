@@ -1,8 +1,9 @@
 public import Supervision
 
-/// Carries one request out on the local Postgres, as the agent's role over the unix socket.
+/// Executes one `AccountRequest` on the local Postgres, connected as the agent's role over the Unix socket.
 ///
-/// `@unchecked Sendable`: it is made on the control thread, and then used by one worker thread at a time.
+/// The class is `@unchecked Sendable` because an instance is created on the agent's control thread, and is
+/// then used by only one worker thread at a time.
 public final class LocalAccounts: @unchecked Sendable {
     private let instance: PostgresInstance
     private let cluster: Accounts.Cluster
@@ -13,7 +14,9 @@ public final class LocalAccounts: @unchecked Sendable {
         cluster = Accounts.Cluster(credentials: credentials, isolatesApplications: isolatesApplications)
     }
 
-    /// - Returns: why there is no session; nil when there is one.
+    /// Opens the session that `perform` uses.
+    ///
+    /// - Returns: The connection error, or nil if the session is open.
     public func connect() -> PostgresError? {
         do {
             accounts = try Accounts(
@@ -24,7 +27,7 @@ public final class LocalAccounts: @unchecked Sendable {
         } catch { return error }
     }
 
-    /// Ends the session afterwards.
+    /// Executes `request` in the session that `connect` opened, and then closes that session.
     public func perform(_ request: AccountRequest) -> AccountOutcome {
         guard let accounts = accounts.take() else {
             return AccountOutcome(PostgresError(.lost, "connecting"))

@@ -1,11 +1,15 @@
 internal import Platform
 package import Supervision
 
-/// What the cluster sets on all members (`matriarch config set`), in a file that is read before the agent's
-/// own, and the newest such values that this Postgres has started with, to go back to.
+/// Manages the file with the cluster-wide settings from `matriarch config set`, which Postgres reads before
+/// the agent's own settings.
+///
+/// A second file, the *proven* copy, holds the newest values with which this member's Postgres has started
+/// successfully. If a start fails with newer values, the agent reverts to the proven copy.
 package struct ClusterSettingsFile {
     package static let name = "matriarch_settings.conf"
-    /// This file is valid for one machine only, because another may be smaller.
+    /// The name of the file with the proven values. Those values are proven only for this machine, because
+    /// another machine may have fewer resources.
     package static let provenName = "matriarch_settings_proven.conf"
     private static let head = "# Written by matriarchd; change it with: matriarch config set KEY=VALUE\n"
 
@@ -16,17 +20,21 @@ package struct ClusterSettingsFile {
     private var path: String { instance.data(Self.name) }
     private var provenPath: String { instance.data(Self.provenName) }
 
-    /// - Returns: whether anything changed.
+    /// Writes `settings` to the file of cluster-wide settings.
+    ///
+    /// - Returns: Whether the file changed.
     package func write(_ settings: [PostgresSetting]) throws -> Bool {
         let lines = settings.map { "\($0.name) = '\(Self.escaped($0.value))'\n" }
         if !refusal.dropFirst().allSatisfy({ lines.contains($0 + "\n") }) { try forgetRefusal() }
         return try Files.replaceIfDifferent(path, Self.head + lines.joined())
     }
 
-    /// Whether Postgres was never started with the values that are there now.
+    /// Whether the current values differ from those with which Postgres last started successfully.
     func isUnproven() throws -> Bool { try text(path) != text(provenPath) }
 
-    /// - Returns: the lines that are taken back.
+    /// Reverts the file to the values with which Postgres last started successfully.
+    ///
+    /// - Returns: The lines that the revert removed from the file.
     func goBack() throws -> [String] {
         let (wanted, proven) = (try text(path), try text(provenPath))
         _ = try Files.replaceIfDifferent(path, proven)
@@ -34,13 +42,14 @@ package struct ClusterSettingsFile {
         return wanted.split(separator: "\n").filter { !kept.contains($0) }.map(String.init)
     }
 
-    /// Records that Postgres runs with the current values.
+    /// Records that Postgres has started successfully with the current values.
     func prove() throws { _ = try Files.replaceIfDifferent(provenPath, try text(path)) }
 
-    /// Records the same for a Postgres that accepts sessions, whenever it was started, if it has read the
-    /// current values.
+    /// Records the current values as proven if the file was last written before the running postmaster
+    /// started. The caller must know that Postgres accepts sessions.
     func proveIfRead() throws {
-        // Each postmaster writes this file after it has read its settings.
+        // Each postmaster writes postmaster.opts after it has read its settings, so the modification time of
+        // that file marks the start.
         guard let start = Files.stamp(instance.data("postmaster.opts")), let change = Files.stamp(path),
             (change.seconds, change.nanoseconds) < (start.seconds, start.nanoseconds)
         else { return }
@@ -51,16 +60,18 @@ package struct ClusterSettingsFile {
         Files.exists(path) ? try Files.readText(path) : Self.head
     }
 
-    /// Escapes a quoted value scalar by scalar, because a combining accent does not hide a quote from
-    /// Postgres.
+    /// Escapes `value` for use inside single quotes. The function works on Unicode scalars, because Swift
+    /// treats a quote followed by a combining accent as a different character, but Postgres still sees a
+    /// quote.
     private static func escaped(_ value: String) -> String {
         let escapes: [Unicode.Scalar: String] = ["\\": "\\\\", "'": "''", "\n": "\\n", "\r": "\\r"]
         return value.unicodeScalars.map { escapes[$0] ?? String($0) }.joined()
     }
 
-    // MARK: values that Postgres did not start with
+    // MARK: Values with which Postgres failed to start
 
-    /// The file holds the reason, then the refused lines. It stays until one of them changes or the next
+    /// The path of the file that records a failed start. Its first line is the reason, and the other lines
+    /// are the refused settings. The file is kept until one of those settings changes, or until the next
     /// start tries them again.
     private var refusalPath: String { instance.runtimeDirectory + "/refused-settings" }
 
@@ -73,7 +84,11 @@ package struct ClusterSettingsFile {
         return lines.first.map { RefusedSettings(names: lines.dropFirst().map(Self.name), reason: $0) }
     }
 
-    /// - Parameter names: all settings that only a start reads; nil when they are not known.
+    /// Logs and records that Postgres failed to start with the settings in `lines`. If some of those settings
+    /// need a restart, only they are recorded as the likely cause.
+    ///
+    /// - Parameter names: The names of all settings that Postgres reads only at startup, or nil if they are
+    ///   unknown.
     func noteRefusal(of lines: [String], needingRestart names: [String]?, _ reason: String) throws {
         let suspects = lines.filter { names?.contains(Self.name(in: $0)) ?? true }
         let kept = suspects.isEmpty ? lines : suspects

@@ -3,20 +3,23 @@ internal import Consensus
 internal import Platform
 internal import Supervision
 
-/// The settings for which the agent has a value only while the operator has none
-/// (docs/internals/settings.md: Defaults).
+/// The Postgres settings for which the agent supplies its own default. The agent writes such a default to its
+/// configuration file only while the operator has not set the setting (docs/internals/settings.md: Defaults).
 struct DefaultSettings {
     let instance: PostgresInstance
 
-    /// Holds the `wal_sender_timeout` that this member's walreceiver asks for.
+    /// The name of the custom setting that stores the `wal_sender_timeout` which this member's walreceiver
+    /// requests from the upstream server.
     private static let streamKey = "matriarch.stream_timeout"
 
-    /// Is in the agent's file while `KeptSettings` have the slots' limit, as `adopt` of release 0.4 wrote it.
-    /// That one wins over postgresql.conf.
+    /// The name of a marker setting. The marker is in the agent's file while `KeptSettings` holds a
+    /// `max_slot_wal_keep_size`, which `matriarch adopt` of release 0.4 stored there. That stored value takes
+    /// precedence over postgresql.conf.
     private static let keptKey = "matriarch.kept_slot_limit"
     private static let slotLimitKey = "max_slot_wal_keep_size"
 
-    /// Whether the operator has set or removed one of these since the agent wrote its file.
+    /// A SQL query that returns true if the operator has set or removed one of the defaulted settings since
+    /// the agent last wrote its configuration file.
     static let hasDrifted = """
         with filed as (
             select lower(name) as name, error, sourcefile like '%/\(ManagedSettings.fileName)' as ours
@@ -30,12 +33,15 @@ struct DefaultSettings {
             group by wanted having count(distinct ours) <> 1)
         """
 
-    /// The timeout of a member's walsender or walreceiver that hears nothing.
+    /// Returns the time after which a member's walsender or walreceiver gives up on a silent peer, as a
+    /// setting value. The timeout equals the duration of the leader's lease, limited to between 3 and 10
+    /// seconds.
     private static func timeout(lease: Duration) -> String {
         "\(lease.clamped(to: .seconds(3) ... .seconds(10)).milliseconds)ms"
     }
 
-    /// On a primary `wal_receiver_timeout` is that of the users' subscriptions.
+    /// Returns all of the agent's defaults as name and value pairs. A primary gets no default for
+    /// `wal_receiver_timeout`, because on a primary that setting applies to the users' logical subscriptions.
     func all(lease: Duration, isPrimary: Bool, isDiskFull: Bool = false) throws -> [(String, String)] {
         [
             (Self.slotLimitKey, "\(try slotLimitMegabytes(isDiskFull: isDiskFull))MB"),
@@ -43,7 +49,9 @@ struct DefaultSettings {
         ] + (isPrimary ? [] : [("wal_receiver_timeout", Self.timeout(lease: lease))])
     }
 
-    /// What the agent's file is to hold. ALTER SYSTEM wins over that file by itself.
+    /// Returns the entries to write to the agent's configuration file: the defaults for settings that the
+    /// operator has not set, and the agent's custom settings. ALTER SYSTEM values need no check here, because
+    /// they override the agent's file anyway.
     func unset(under configuration: ManagedConfiguration) throws -> [(String, String)] {
         let kept = try KeptSettings(of: instance).values.filter { $0.key == Self.slotLimitKey }
         let filed = SettingLine.operatorValues(in: instance.data("postgresql.conf"))
@@ -57,7 +65,9 @@ struct DefaultSettings {
             + [(Self.streamKey, asked ?? Self.timeout(lease: configuration.lease))]
     }
 
-    /// The `wal_sender_timeout` for this member's stream. The file of release 0.4 has it under that name.
+    /// The `wal_sender_timeout` that this member's walreceiver requests, as stored in the agent's file. A
+    /// file that release 0.4 wrote stores the value as `wal_sender_timeout` instead of under `streamKey`. It
+    /// is nil if the file has neither.
     var streamTimeout: String? {
         get throws(SystemError) {
             let file = instance.data(ManagedSettings.fileName)
@@ -66,10 +76,12 @@ struct DefaultSettings {
         }
     }
 
-    /// A quarter of the free space rounded down to a power of two, and at least 1 GB, so that a standby that
-    /// stays down can't fill the disk and the value seldom changes.
+    /// Returns the default for `max_slot_wal_keep_size`, in megabytes. The limit keeps the slot of a standby
+    /// that stays down from filling the disk. It is a quarter of the free space and at least 1 GB, rounded
+    /// down to a power of two so that the value seldom changes.
     ///
-    /// A full disk may lack that gigabyte. Slots then get the WAL that is there, and half of the free space.
+    /// A nearly full disk may not have 1 GB free. If `isDiskFull` is true, the limit is therefore capped at
+    /// the size of the existing WAL plus half of the free space.
     private func slotLimitMegabytes(isDiskFull: Bool) throws -> UInt64 {
         let path =
             Files.isDirectory(instance.data("pg_wal")) ? instance.data("pg_wal") : instance.dataDirectory
@@ -77,7 +89,7 @@ struct DefaultSettings {
         var limit: UInt64 = 1024
         while limit * 2 <= min(quarter, UInt64(Int32.max)) { limit *= 2 }
         guard isDiskFull else { return limit }
-        // A checkpoint may remove a file meanwhile.
+        // A checkpoint may remove a WAL file after it was listed. Such a file counts as zero bytes.
         let present = try Files.list(path).reduce(UInt64(0)) { $0 + (Files.size(of: "\(path)/\($1)") ?? 0) }
         return min(limit, (present >> 20) + 2 * quarter)
     }

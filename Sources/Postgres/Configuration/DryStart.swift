@@ -3,14 +3,15 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// Starts a trial server with this member's own settings, rules, certificates and libraries, as they are or
-/// after a change (docs/internals/postgres.md: Trial servers).
+/// Tests whether this member's Postgres would start with its settings, access rules, certificates and
+/// libraries, either as they are now or after a proposed change. The test starts a *trial server*, which is a
+/// temporary Postgres without data (docs/internals/postgres.md: Trial servers).
 struct DryStart {
-    /// What `config set` or `config reset` is about to do.
+    /// The change of settings that `matriarch config set` or `matriarch config reset` is about to make.
     struct Change: Equatable {
         var set: [PostgresSetting] = []
         var reset: [String] = []
-        /// The new value of the setting `tls`; nil when it stays.
+        /// The new value of Matriarch's setting `tls`. It is nil if that setting does not change.
         var tls: Bool?
 
         var names: [String] { self.set.map(\.name) + reset }
@@ -19,25 +20,28 @@ struct DryStart {
     }
 
     let change: Change
-    /// The last value of each setting in the files, after the change.
+    /// The value that each setting would have in the configuration files after the change, keyed by name.
     let values: [String: String]
 
     private let server: TrialServer
-    /// postgresql.conf and all that it includes, without what is reset; nil when Postgres is to read the
-    /// files themselves, so that its messages name them.
+    /// The lines of postgresql.conf and of all files that it includes, without the settings that the change
+    /// resets. It is nil if the trial server should read the original files instead, so that its error
+    /// messages name those files.
     private let main: [SettingLine]?
-    /// postgresql.auto.conf and then the new values, which are tried even if ALTER SYSTEM overrides them.
+    /// The lines of postgresql.auto.conf, followed by the new values. The new values come last, so that they
+    /// are tested even if ALTER SYSTEM overrides them on this member.
     private let automatic: [SettingLine]
 
     private var instance: PostgresInstance { server.instance }
 
-    /// The files that Postgres looks for in the data directory unless their path is absolute, with defaults.
+    /// The settings that hold a path relative to the data directory (unless the path is absolute), each with
+    /// its default value.
     private static let files = [
         ("ssl_cert_file", "server.crt"), ("ssl_key_file", "server.key"), ("ssl_ca_file", ""),
         ("ssl_crl_file", ""), ("ssl_crl_dir", ""), ("ssl_dh_params_file", ""),
     ]
-    /// Postgres loads these later: no standby streams without the first, and few sessions work without the
-    /// second.
+    /// Libraries that Postgres loads only after startup, and that the trial server therefore preloads. A
+    /// standby cannot stream without libpqwalreceiver, and few sessions work without plpgsql.
     private static let lateLibraries = ["libpqwalreceiver", "$libdir/plpgsql"]
 
     static func isPossible(at instance: PostgresInstance) -> Bool {
@@ -49,7 +53,7 @@ struct DryStart {
         let (path, automaticPath) = (
             server.instance.data("postgresql.conf"), server.instance.data("postgresql.auto.conf")
         )
-        // Where a file can't be read, the trial server says why.
+        // Read errors are ignored here. If a file cannot be read, the trial server reports the reason.
         let lines = try? SettingLine.flattened(SettingLine.all(in: path), of: path) { (file: String) in
             let isShared = file.hasSuffix("/" + ClusterSettingsFile.name)
             return try SettingLine.all(in: file).commentingOut(isShared ? Set(change.reset) : [])
@@ -62,12 +66,14 @@ struct DryStart {
         values = ((lines ?? []) + automatic).values
     }
 
-    /// Postgres' own error; nil when it would start.
+    /// Runs the test, and returns the error with which Postgres would fail. Returns nil if Postgres would
+    /// start.
     ///
-    /// - Throws: when the trial server gave no verdict.
+    /// - Throws: If the test was inconclusive, for example because the trial server timed out.
     func failure() throws -> String? {
         guard let failure = try attempt() else { return nil }
-        // The trial server has read the files later than this, and the agent may have written them between.
+        // The agent may have rewritten the configuration files after `init` read them and before the trial
+        // server did. If the values have changed, the test is repeated.
         let fresh = DryStart(server, after: change)
         return fresh.values == values ? failure : try fresh.attempt()
     }
@@ -88,7 +94,8 @@ struct DryStart {
             }
             if let exit = run.failure {
                 let reason = Self.reason(in: run.serverLog) ?? "Postgres exited at startup: \(exit)"
-                // Another process was quicker to take the port of the handshake.
+                // Another process took the TCP port that was chosen for the TLS handshake test. That says
+                // nothing about the settings, so the test is inconclusive.
                 if reason.contains("could not create any TCP/IP sockets") {
                     throw PostgresError.refused("the trial server", reason)
                 }
@@ -102,9 +109,10 @@ struct DryStart {
         }
     }
 
-    /// Writes the trial server's files. Values that may be secrets go there: arguments are public.
+    /// Writes the trial server's configuration files. Values that may be secrets go into these files, because
+    /// every user of the machine can see command-line arguments.
     ///
-    /// - Returns: the settings for its command line.
+    /// - Returns: The settings to pass on the trial server's command line.
     private func prepare(_ directory: String, tls: [SettingLine]) throws -> [(String, String)] {
         try Files.overwrite(
             directory + "/postgresql.auto.conf", SettingLine.text(of: automatic + relocated + tls))
@@ -116,7 +124,9 @@ struct DryStart {
         var settings = try ManagedSettings(instance: instance).commandLine.filter {
             !["listen_addresses", "unix_socket_directories", "fsync"].contains($0.0)
         }
-        // A change of settings is judged apart from the rules, and the agent writes those before a start.
+        // The member's access rules are replaced by a dummy file in two cases. A change of settings is tested
+        // independently of the rules. And a missing pg_hba.conf is no error, because the agent writes that
+        // file before a real start.
         if change != Change() || !Files.exists(AccessRules.hbaFile(instance)) {
             try Files.replace(directory + "/pg_hba.conf", "local all all reject\n")
             settings.append(("hba_file", directory + "/pg_hba.conf"))
@@ -125,7 +135,8 @@ struct DryStart {
         return settings + [("config_file", configuration), ("wal_level", level)]
     }
 
-    /// The settings that mean something else in another directory.
+    /// Overrides for the settings that depend on the data directory, such as relative paths. The trial server
+    /// runs in another directory, so the overrides point back to the member's real data directory.
     private var relocated: [SettingLine] {
         var lines = Self.files.compactMap { name, fallback -> SettingLine? in
             let value = values[name] ?? fallback
@@ -144,13 +155,15 @@ struct DryStart {
         return lines + [SettingLine("shared_preload_libraries", list)]
     }
 
-    /// A trial server takes no huge pages and opens no server log. It tries where that is sure to fail, so
-    /// that the error is Postgres' own.
+    /// Settings that make the trial server reproduce a startup failure that it would otherwise miss. A trial
+    /// server normally uses neither huge pages nor the logging collector. Each is turned on only if it is
+    /// certain to fail, so that the operator gets Postgres's own error message.
     private var faults: [(String, String)] {
         var settings: [(String, String)] = []
         if needsHugePages, Self.hugeMegabytes == 0 { settings.append(("huge_pages", "on")) }
         let place = instance.absolute(values["log_directory"] ?? "log")
-        // Postgres creates the last part of `log_directory`.
+        // Postgres creates the last path component of `log_directory` if it is missing. In that case the
+        // parent directory must be writable.
         let holder = Files.directory(of: "\(place)/\(values["log_filename"] ?? "postgresql.log")")
         let needed = holder == place && !Files.exists(place) ? Files.directory(of: place) : holder
         if OperatorTLS.isTrue(values["logging_collector"]), !needed.contains("%"),
@@ -162,11 +175,13 @@ struct DryStart {
         return settings
     }
 
-    // MARK: memory
+    // MARK: Shared memory
 
     private var needsHugePages: Bool { OperatorTLS.isTrue(values["huge_pages"]) }
 
-    /// Has Postgres compute its shared memory. Version 14 can't, so there the shared buffers alone count.
+    /// Returns an error message if Postgres would need more shared memory than this machine has, and nil
+    /// otherwise. Postgres itself computes the required size. Version 14 cannot do so, and on that version
+    /// only `shared_buffers` is counted.
     private func lackOfMemory(in directory: String, _ settings: [(String, String)]) throws -> String? {
         let available = needsHugePages ? Self.hugeMegabytes : Self.megabytes(of: ["MemTotal:", "SwapTotal:"])
         guard let available else { return nil }
@@ -187,7 +202,8 @@ struct DryStart {
             + (needsHugePages ? "huge pages: raise vm.nr_hugepages" : "memory and swap: lower shared_buffers")
     }
 
-    /// Nil where the kernel makes more huge pages on demand.
+    /// The total size of this machine's huge pages, in megabytes. It is nil if the kernel allocates
+    /// additional huge pages on demand.
     static var hugeMegabytes: Int? {
         let surplus = (try? Files.readText("/proc/sys/vm/nr_overcommit_hugepages")) ?? "0"
         return surplus.hasPrefix("0") ? megabytes(of: ["Hugetlb:"]) ?? 0 : nil
@@ -201,9 +217,10 @@ struct DryStart {
         return sizes.isEmpty ? nil : sizes.reduce(0, +) >> 10
     }
 
-    // MARK: messages
+    // MARK: Error messages
 
-    /// The postmaster's errors up to the one that ended it, with their details.
+    /// Extracts the postmaster's errors from `serverLog`, including their detail lines, and joins them into
+    /// one message with secrets hidden. Returns nil if the log has no error.
     private static func reason(in serverLog: String) -> String? {
         var (parts, isKept) = ([String](), false)
         for line in serverLog.split(separator: "\n") {
@@ -211,12 +228,14 @@ struct DryStart {
                 let (_, state, level, text) = line.wholeMatch(of: #/postmaster (\w{5}) ([A-Z]+):  (.*)/#)?
                     .output
             else {
-                // Some checks, and the dynamic linker, write without a prefix.
+                // Some of Postgres's early checks, and the dynamic linker, write their errors without the log
+                // line prefix.
                 if line.contains(#/^\S*postgres: /#) { parts.append(SecretSettings.hidden(in: line)) }
                 continue
             }
             if !["DETAIL", "HINT", "CONTEXT"].contains(level) {
-                // 53400 is about the background workers that a trial server has no room for.
+                // SQLSTATE 53400 (configuration limit exceeded) is ignored. It appears because a trial server
+                // has no slots for background workers.
                 let isError =
                     !["00000", "53400"].contains(state) || text.contains(#/^could not |does not exist/#)
                 isKept = ["FATAL", "PANIC"].contains(level) || level == "LOG" && isError

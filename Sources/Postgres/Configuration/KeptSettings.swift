@@ -1,8 +1,11 @@
 internal import Config
 package import Platform
 
-/// The values that adopted data had for managed settings, where failover works with them too. The agent uses
-/// them in place of its own. Postgres does not read this file, and a first clone gets its source's.
+/// The original values of agent-managed settings in a data directory that `matriarch adopt` took over. Only
+/// values that are compatible with failover are kept, and the agent uses them instead of its own values.
+///
+/// The values are stored in a file in the data directory that Postgres itself does not read. A member that is
+/// cloned for the first time gets the file from the clone's source.
 package struct KeptSettings {
     package static let fileName = "matriarch_kept.conf"
 
@@ -10,7 +13,8 @@ package struct KeptSettings {
 
     package init() {}
 
-    /// Data that was not adopted has no such file.
+    /// Reads the kept values from the data directory. There are no values if the data was not adopted,
+    /// because the file then does not exist.
     package init(of instance: PostgresInstance) throws(SystemError) {
         let path = instance.data(Self.fileName)
         if Files.exists(path) { values = try SettingLine.all(in: path).values }

@@ -3,9 +3,11 @@ internal import Consensus
 package import Platform
 package import Supervision
 
-/// The settings that the cluster depends on (docs/internals/settings.md). They live in a file of their own
-/// that postgresql.conf includes last; what must hold before that is read is on the postmaster's command
-/// line.
+/// The Postgres settings that the agent controls because the cluster depends on them
+/// (docs/internals/settings.md).
+///
+/// Reloadable settings are in the agent's file, matriarch.conf, which the last line of postgresql.conf
+/// includes. Settings that no configuration file may override are passed on the postmaster's command line.
 package struct ManagedSettings {
     let instance: PostgresInstance
 
@@ -16,14 +18,18 @@ package struct ManagedSettings {
 
     package var file: String { instance.data(Self.fileName) }
 
-    /// The least `max_wal_senders` and `max_replication_slots`: one for each of `Node.memberLimit` members,
-    /// and the rest for base backups and the users' own.
+    /// The minimum for `max_wal_senders`. Like `slots`, the minimum for `max_replication_slots`, it allows
+    /// one for each of the up to `Node.memberLimit` members, and leaves the rest for base backups and the
+    /// users' own replication.
     package static let walSenders = 100
     package static let slots = 200
-    /// The least for a cluster that release 0.2 began.
+    /// The minimum for `max_wal_senders` in a cluster that was created by release 0.2. Such a cluster keeps
+    /// the lower value, because raising it would restart every standby.
     static let fewWALSenders = 20
-    /// The agent keeps three sessions, four on the primary, and opens others for a moment.
+    /// The value of `superuser_reserved_connections`. The agent keeps three sessions open (four on the
+    /// primary), and briefly opens additional ones.
     package static let reservedConnections = 6
+    /// The default value of `wal_keep_size`, in megabytes.
     package static let keptMegabytes = 256
 
     static let placeholderName = "matriarch/none"
@@ -38,7 +44,8 @@ package struct ManagedSettings {
         }
     }
 
-    /// What a restart is needed for, and what no file may override: arguments of the postmaster.
+    /// The settings that are passed on the postmaster's command line, as name and value pairs. They either
+    /// need a restart to change, or must not be overridden by any configuration file.
     var commandLine: [(String, String)] {
         get throws(SystemError) { try withKept(Self.fixed.map { ($0.key, $0.value(instance)) }) }
     }
@@ -47,7 +54,8 @@ package struct ManagedSettings {
         get throws(SystemError) { Self.asArguments(try commandLine) }
     }
 
-    /// The managed settings that adopted data may bring values for.
+    /// The managed settings for which an adopted data directory may keep its original value (see
+    /// `KeptSettings`).
     private static let keepable: Set = [
         "password_encryption", "superuser_reserved_connections",
         "tcp_keepalives_count", "tcp_keepalives_idle", "tcp_keepalives_interval", "wal_keep_size",
@@ -58,9 +66,10 @@ package struct ManagedSettings {
         return settings.map { ($0.0, kept[$0.0] ?? $0.1) }
     }
 
-    /// Our values for data that is not in the data directory yet, with no standby to wait for.
+    /// Predicts the values that the agent will give its settings once `data` has been adopted as this
+    /// member's data directory. The prediction assumes that there is no synchronous standby.
     ///
-    /// - Parameter assigned: what the operator has set.
+    /// - Parameter assigned: The settings that the operator has set. The agent applies no default to these.
     package func foreseen(
         lease: Duration, for data: PostgresInstance, isPrimary: Bool, assigned: [String: String]
     ) throws -> [String: String] {
@@ -76,7 +85,8 @@ package struct ManagedSettings {
         settings.flatMap { ["-c", "\($0.0)=\($0.1)"] }
     }
 
-    /// A key and what it is set to, given what that depends on.
+    /// The name of a managed setting, and a function that computes the setting's value from an input of type
+    /// `Facts`.
     private struct Entry<Facts>: Sendable {
         let key: String
         let value: @Sendable (Facts) -> String
@@ -100,35 +110,37 @@ package struct ManagedSettings {
         Entry("fsync", "on"),
         Entry("full_page_writes", "on"),
         Entry("update_process_title", "on"),
-        // Only pg_stat_activity shows whether a session waits or is idle.
+        // The agent needs pg_stat_activity, which is the only way to see whether a session is waiting or
+        // idle.
         Entry("track_activities", "on"),
         Entry("superuser_reserved_connections", String(reservedConnections)),
         Entry("recovery_target_timeline", "latest"),
-        // Recovery targets that are left over from a point-in-time restore would stop every standby at that
-        // point.
+        // The recovery targets are cleared. A target that is left over from a point-in-time restore would
+        // stop replay on every standby at that point.
         Entry("recovery_target", ""),
         Entry("recovery_target_name", ""),
         Entry("recovery_target_time", ""),
         Entry("recovery_target_xid", ""),
         Entry("recovery_target_lsn", ""),
-        // WAL arrives by streaming only: an archive could bring back an abandoned timeline, and would feed a
-        // frozen standby.
+        // Standbys must get WAL only by streaming. An archive could supply WAL from an abandoned timeline. It
+        // would also keep supplying WAL to a standby whose WAL position must stay fixed during a failover.
         Entry("restore_command", ""),
     ]
 
-    /// What the settings in our file depend on.
+    /// The inputs from which the values of the `reloadable` settings are computed.
     private struct Terms {
         let syncStandbys: String
         var keptMegabytes = ManagedSettings.keptMegabytes
     }
 
-    /// Settings in our file, which a reload brings into force.
+    /// The settings that the agent writes to matriarch.conf. They take effect at a reload.
     private static let reloadable: [Entry<Terms>] = [
         Entry("synchronous_standby_names") { $0.syncStandbys },
         Entry("wal_retrieve_retry_interval", "100ms"),
         Entry("wal_receiver_status_interval", "1s"),
         Entry("wal_keep_size") { "\($0.keptMegabytes)MB" },
-        // The locks of a client whose machine is lost would stay for two hours.
+        // With the kernel's default keepalive, a client whose machine is lost would hold its locks for two
+        // hours.
         Entry("tcp_keepalives_idle", "30"),
         Entry("tcp_keepalives_interval", "10"),
         Entry("tcp_keepalives_count", "3"),
@@ -140,7 +152,8 @@ package struct ManagedSettings {
     ) throws -> [(String, String)] {
         var terms = Terms(syncStandbys: Self.syncStandbys(configuration.synchronousStandbys))
         if let tuning { terms.keptMegabytes = min(terms.keptMegabytes, tuning.keptMegabytes) }
-        // Without a standby to wait for, a commit must at least be on the primary's own disk.
+        // In a quorum mode the agent sets `synchronous_commit` even while there is no synchronous standby,
+        // because a commit must then at least be flushed to the primary's own disk.
         let isOurs = configuration.synchronousStandbys != .none || configuration.isQuorum
         let commit = isOurs ? level.rawValue.map { [(Self.levelKey, $0)] } ?? [] : []
         let bar: [(String, String)] = configuration.isReadOnly ? ReadOnlyMode.settings : []
@@ -152,7 +165,8 @@ package struct ManagedSettings {
 
     private static let levelKey = "synchronous_commit"
 
-    /// The `synchronous_commit` of our file; nil where our file leaves it to the other files.
+    /// The value of `synchronous_commit` in matriarch.conf. It is nil if that file does not set it, so that
+    /// the other configuration files decide.
     var commitLevel: String? {
         get throws(SystemError) {
             guard Files.exists(file) else { return nil }
@@ -161,30 +175,34 @@ package struct ManagedSettings {
         }
     }
 
-    /// Keys that are on the command line, where no file reaches them.
+    /// The names of the settings on the postmaster's command line, which no configuration file can override.
     package static let argumentNames = Set(fixed.map(\.key))
 
-    /// Keys that only our files and the command line may set.
+    /// The names of the settings that only the agent may set, in its own files or on the command line.
     package static let managedKeys = argumentNames.union(reloadable.map(\.key)).union([
         "primary_conninfo", "primary_slot_name",
     ])
 
-    /// Whether a key is managed. The TLS keys are managed too while `replication_certificates` decides.
+    /// Whether the agent manages the setting `key`. The TLS settings count as managed while the option
+    /// `replication_certificates` determines their values.
     func manages(_ key: String) -> Bool {
         if Self.managedKeys.contains(key) { return true }
         return instance.replicationTLS?.settings[key] != nil
             && instance.replicationTLS(at: TLSFiles(instance).state?.stage ?? .off) != nil
     }
 
-    /// The keys of archiving are managed too while the cluster has a backup policy, and the delay of a tag.
+    /// Whether the agent manages the setting `key` under `configuration`. This adds the archive settings
+    /// while the cluster has a backup policy, and `recovery_min_apply_delay` while the member's `delay` tag
+    /// sets it.
     func manages(_ key: String, under configuration: ManagedConfiguration) -> Bool {
         manages(key) || (configuration.replayDelay != nil && key == "recovery_min_apply_delay")
             || (configuration.backup != nil && ArchiveSettings.keys.contains(key))
     }
 
-    /// Writes our file, its line in postgresql.conf, and pg_hba.
+    /// Writes the agent's configuration files: matriarch.conf and the files that it includes, the include
+    /// line in postgresql.conf, and the generated pg_hba.conf and pg_ident.conf.
     ///
-    /// - Returns: whether anything changed.
+    /// - Returns: Whether anything changed, so that Postgres must reload.
     func write(_ configuration: ManagedConfiguration, _ level: CommitLevel = .on) throws -> Bool {
         var text = "# Written by matriarchd; changes are lost.\n"
         text += CopyOrigin.secretLine(configuration, instance)
@@ -207,7 +225,8 @@ package struct ManagedSettings {
         return shared || own || included || tuned || access
     }
 
-    /// Puts our line at the end of postgresql.conf, where it wins over all before it.
+    /// Makes the include of matriarch.conf the last line of postgresql.conf, so that the agent's settings
+    /// override all earlier lines. Returns whether the file changed.
     private func include() throws(SystemError) -> Bool {
         let path = instance.data("postgresql.conf")
         let ours = SettingLine(Array(Self.includeLine.utf8)[...])
@@ -219,21 +238,22 @@ package struct ManagedSettings {
         return true
     }
 
-    /// Gives postgresql.conf the `archive_command` of a new cluster, unless it has one. `archive_mode` stays
-    /// on until a restart when the backup policy goes, and Postgres would then keep all WAL.
+    /// Adds a no-op `archive_command` to postgresql.conf, as a new cluster has, unless the file already sets
+    /// an archive command or library. When the backup policy is removed, `archive_mode` stays on until the
+    /// next restart. Without any archive command, Postgres would then retain all WAL.
     private func provideIdleCommand() throws(SystemError) {
         let path = instance.data("postgresql.conf")
         let lines = try SettingLine.all(in: path)
         if lines.contains(where: { $0.name == "archive_command" || $0.name == "archive_library" }) { return }
-        // As the first line it overrides no included file.
+        // The setting is inserted as the first line, so that it overrides no included file.
         let idle = SettingLine("archive_command", ArchiveSettings.idleCommand)
         try Files.rewrite(path, SettingLine.text(of: [idle] + lines))
     }
 
-    /// Removes managed keys from postgresql.auto.conf, which would win over our file. For a Postgres that is
-    /// stopped, or allows no ALTER SYSTEM.
+    /// Removes the managed settings from postgresql.auto.conf, where they would override matriarch.conf. The
+    /// file is edited directly, for use when Postgres is stopped or does not allow ALTER SYSTEM.
     ///
-    /// - Returns: the keys that were there.
+    /// - Returns: The names of the settings that were removed.
     package func cleanAutomaticFile(of isManaged: (String) -> Bool) throws(SystemError) -> [String] {
         let path = instance.data("postgresql.auto.conf")
         guard Files.exists(path) else { return [] }
@@ -249,7 +269,8 @@ package struct ManagedSettings {
         return removed
     }
 
-    /// Does what ALTER SYSTEM does, for a Postgres that is stopped or allows none. A nil value is a reset.
+    /// Sets `name` in postgresql.auto.conf as ALTER SYSTEM would, or removes it if `value` is nil. The file
+    /// is edited directly, for use when Postgres is stopped or does not allow ALTER SYSTEM.
     func setInAutomaticFile(_ name: String, to value: String?) throws(SystemError) {
         let path = instance.data("postgresql.auto.conf")
         var lines = try SettingLine.all(in: path).filter { !$0.bytes.isEmpty && $0.name != name }

@@ -1,24 +1,27 @@
 internal import Platform
 
-/// A setting as the files of one member's Postgres have it, and what has come of that.
+/// A Postgres setting as one member's configuration files define it, together with the running value if the
+/// configured value is not in effect.
 public struct MemberSetting: Hashable, Codable, Sendable {
-    /// The file that decides the value.
+    /// The kind of configuration file that supplies the winning value.
     public enum Origin: String, Codable, Sendable {
-        /// `matriarch config set`.
+        /// The value is a cluster-wide setting from `matriarch config set`.
         case cluster = "cluster"
         case alterSystem = "alterSystem"
-        /// postgresql.conf, or a file that it includes.
+        /// The value comes from postgresql.conf, or from a file that postgresql.conf includes.
         case file = "file"
     }
 
-    /// The name in lower case.
+    /// The name of the setting, in lower case.
     public var name: String
     public var value: String
     public var origin: Origin
-    /// The value that Postgres runs with, where it waits for a restart or has refused this one.
+    /// The value that Postgres is running with, if `value` is pending a restart or was rejected. It is nil
+    /// otherwise.
     public var running: String?
 
-    /// Longer values are cut, so that all fit into one message between agents.
+    /// The maximum length of a value, in characters. Longer values are truncated, so that all settings fit
+    /// into one message between agents.
     public static let longestValue = 300
     private static let mostSettings = 500
 
@@ -36,7 +39,8 @@ public struct MemberSetting: Hashable, Codable, Sendable {
         order by f.file <> '\(ClusterSettingsFile.name)', f.name limit \(mostSettings)
         """
 
-    /// Reads all settings that users have set, without those that the agent manages.
+    /// Returns all settings that users have set in configuration files, excluding the settings that the agent
+    /// manages.
     static func all(by session: Connection, until deadline: Deadline) throws(PostgresError) -> [MemberSetting]
     {
         let origins = [ClusterSettingsFile.name: Origin.cluster, "postgresql.auto.conf": .alterSystem]
@@ -49,7 +53,8 @@ public struct MemberSetting: Hashable, Codable, Sendable {
 }
 
 extension PostgresInstance {
-    /// This call waits for Postgres and must not run on the control thread.
+    /// Returns the settings that users have set on this member. This call blocks on a query to Postgres, so
+    /// it must not run on the agent's control thread.
     public func memberSettings(within budget: Duration) throws(PostgresError) -> [MemberSetting] {
         let deadline = Deadline.after(budget)
         return try MemberSetting.all(by: try openSession(until: deadline), until: deadline)

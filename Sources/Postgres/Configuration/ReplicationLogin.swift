@@ -1,12 +1,13 @@
 internal import Supervision
 
-/// How the replication role logs in from a member's address: the parts of its lines in pg_hba and pg_ident.
+/// Determines how the replication role authenticates when it connects from a member's address. The properties
+/// are the variable parts of that role's lines in pg_hba.conf and pg_ident.conf.
 struct ReplicationLogin {
     private static let map = "members"
 
-    /// `host` or `hostssl`.
+    /// The connection type in pg_hba.conf: `host` or `hostssl`.
     let kind: String
-    /// The rest of the line after the address.
+    /// The authentication method and its options, which follow the address in the pg_hba.conf line.
     let method: String
     let identLines: String
 
@@ -14,7 +15,8 @@ struct ReplicationLogin {
         let stage = configuration.security?.tls ?? .off
         guard instance.replicationTLS(at: stage)?.isRequired == true else {
             kind = stage == .required ? "hostssl" : "host"
-            // The role of a source may have an md5 password or none, and the source may change it.
+            // A standby cluster uses a replication role of its external source server. That role may have an
+            // md5 password or no password, and the source may change the password at any time.
             let isBorrowed =
                 configuration.isBorrowing && configuration.security?.ownCertificates.isEmpty == true
             let (strict, plain) =
@@ -23,8 +25,9 @@ struct ReplicationLogin {
             identLines = ""
             return
         }
-        // A member's certificate is accepted for as long as a member has its name. On the way to `tls` a
-        // standby may present the role's.
+        // A member's certificate is accepted only while the cluster has a member of that name. While the
+        // setting `tls` is being turned on, a standby may instead present a certificate in the name of the
+        // replication role.
         let role = configuration.credentials.replicationRole
         let names = configuration.memberNames + (stage == .off ? [] : [role])
         (kind, method) = ("hostssl", "cert map=\(Self.map)")

@@ -2,14 +2,17 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// `replication_certificates`: members show each other their agents' certificates when they stream or clone
-/// (docs/operate/certificates.md). The setting `tls` takes its place (docs/internals/security.md).
+/// Implements the option `replication_certificates`, with which members authenticate each other by their
+/// agents' certificates when they stream WAL or clone (docs/operate/certificates.md). The setting `tls`
+/// supersedes this option (docs/internals/security.md).
 ///
-/// Postgres and libpq get copies of the files in the runtime directory. Only validated files are copied, they
-/// get the mode that both insist on, and no base backup includes them there.
+/// Postgres and libpq use copies of the certificate files in the runtime directory. This has three benefits:
+/// only validated files are copied, the copies get the permissions that Postgres and libpq require, and base
+/// backups do not include them.
 public struct ReplicationTLS: Hashable, Sendable {
     private let directory: String
-    /// When this is false, certificates are only offered, and the password decides.
+    /// Whether members must present a certificate. If it is false, certificates are only offered, and the
+    /// password authenticates the connection.
     public let isRequired: Bool
 
     public init(runtimeDirectory: String, isRequired: Bool) {
@@ -17,16 +20,19 @@ public struct ReplicationTLS: Hashable, Sendable {
         self.isRequired = isRequired
     }
 
-    /// Certificate and key share one file, so that no reader sees one without the other.
+    /// The path of the file with this member's certificate and private key. Both are in one file so that they
+    /// are replaced atomically.
     var memberFile: String { directory + "/member.pem" }
     var authoritiesFile: String { directory + "/authorities.pem" }
     private var settingsFile: String { directory + "/tls.conf" }
 
-    /// The line for the managed settings. A backup that is restored elsewhere finds no such file, and still
-    /// starts.
+    /// The line in the agent's Postgres configuration file that includes the TLS settings. It uses
+    /// `include_if_exists`, so that a backup that is restored on another machine starts without the included
+    /// file.
     var includeLine: String { "include_if_exists \(settingsFile.asSettingValue)\n" }
 
-    /// The settings for Postgres. With a revocation list it would refuse every authority that has none.
+    /// The TLS settings for Postgres. The revocation list settings are cleared, because with a revocation
+    /// list Postgres would reject every certificate authority that has no list of its own.
     package var settings: [String: String] {
         [
             "ssl": "on", "ssl_cert_file": memberFile, "ssl_key_file": memberFile,
@@ -40,7 +46,8 @@ public struct ReplicationTLS: Hashable, Sendable {
         return own.merging(["sslmode": "verify-ca", "sslrootcert": authoritiesFile]) { $1 }
     }
 
-    /// Writes the PEM files and signals a running Postgres. Open connections are not affected.
+    /// Writes the PEM files and the TLS settings, and tells a running Postgres to reload. Open connections
+    /// are not affected.
     public func install(member: [UInt8], authorities: [UInt8], at instance: PostgresInstance) throws {
         try Files.replaceDurably(authoritiesFile, authorities, mode: 0o644)
         try Files.replaceDurably(memberFile, member)
@@ -51,7 +58,9 @@ public struct ReplicationTLS: Hashable, Sendable {
 }
 
 extension PostgresInstance {
-    /// `replication_certificates`, while it decides what Postgres presents and asks for: at each stage but
-    /// the last a standby may know nothing else.
+    /// Returns the `replication_certificates` configuration if it determines Postgres's certificates at the
+    /// given stage of turning on the setting `tls`, and nil otherwise. The configuration stays in effect
+    /// until the last stage, `required`, because before that stage a standby may support no other
+    /// certificates.
     func replicationTLS(at stage: TLSStage) -> ReplicationTLS? { stage == .required ? nil : replicationTLS }
 }

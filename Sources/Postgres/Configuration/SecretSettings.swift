@@ -1,8 +1,10 @@
-/// The settings of Postgres whose values only root and the agent's user may see.
+/// Identifies the Postgres settings whose values may be secret, and hides those values in messages. Only root
+/// and the agent's system user may see the values.
 public enum SecretSettings {
     public static let placeholder = "(hidden)"
 
-    /// The free texts that Postgres 14 to 19 show only to superusers, and that no ending below covers.
+    /// The free-text settings that Postgres 14 to 19 show only to superusers. Settings that end in `_command`
+    /// or `_conninfo` are not listed, because `contains` recognizes them by their suffix.
     private static let ofSuperusers: Set = [
         "config_file", "data_directory", "dynamic_library_path", "extension_control_path",
         "extension_destdir", "external_pid_file", "hba_file", "hosts_file", "ident_file", "jit_provider",
@@ -12,18 +14,20 @@ public enum SecretSettings {
         "unix_socket_directories",
     ]
 
-    /// A name with a dot belongs to an extension or an application, which may keep anything in it.
+    /// Whether the value of the setting `name` must be treated as secret. Every name with a dot counts,
+    /// because it belongs to an extension or an application, which may store anything in the setting.
     public static func contains(_ name: String) -> Bool {
         let name = name.lowercased()
         return name.contains(".") || name.hasSuffix("_command") || name.hasSuffix("_conninfo")
             || ofSuperusers.contains(name)
     }
 
-    /// One line of Postgres's messages, in English, without the values of these settings. Such lines reach
-    /// the status and the events, which everybody can read.
+    /// Returns one line of an English Postgres message with the values of secret settings replaced by
+    /// `placeholder`. Such lines appear in the cluster's status and events, which every user can read.
     package static func hidden(in line: some StringProtocol) -> String {
-        // By scalars: a quote with an accent after it is another character. A value may hold quotes, so each
-        // pattern reaches to the last one.
+        // The patterns match Unicode scalars, because Swift would treat a quote followed by a combining
+        // accent as a different character. A value may itself contain quotes, so each pattern extends to the
+        // last quote.
         let quoted = #/(command|near token) ".*"/#
         let value = #/(parameter "([^"]*)"): .*/#
         return String(line)

@@ -2,7 +2,7 @@ package import Config
 internal import Glibc
 package import Platform
 
-/// Postgres' configuration files on this machine.
+/// Reads Postgres configuration files from this machine's disk, and follows their include directives.
 extension SettingLine {
     static let mostBytes = 16 << 20
 
@@ -14,9 +14,10 @@ extension SettingLine {
         lines(of: try Files.readAll(path, limit: mostBytes))
     }
 
-    /// The lines with what they include in place.
+    /// Returns `lines`, which come from the file at `path`, with each include directive replaced by the lines
+    /// of the included files.
     ///
-    /// - Parameter read: gives the lines of an included file.
+    /// - Parameter read: A function that returns the lines of an included file.
     package static func flattened(
         _ lines: [SettingLine], of path: String,
         read: (String) throws -> [SettingLine] = { try SettingLine.all(in: $0) }
@@ -30,8 +31,9 @@ extension SettingLine {
         }
     }
 
-    /// The last value of each setting in a file and in what it includes, without the agent's own file, whose
-    /// values `postgres -C` would show. What can't be read counts as empty: Postgres reports that.
+    /// Returns the final value of each setting in the file at `path` and in the files that it includes.
+    /// Unlike `postgres -C`, this function skips the agent's own file, so the result has only the operator's
+    /// values. An unreadable file is treated as empty, because Postgres reports that error itself.
     package static func operatorValues(in path: String) -> [String: String] {
         flattened((try? all(in: path)) ?? [], of: path) { (include: SettingInclude) in
             if include.path.hasSuffix("/" + ManagedSettings.fileName) { return [] }

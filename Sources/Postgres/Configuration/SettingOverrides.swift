@@ -1,11 +1,14 @@
 internal import Platform
 
-/// Puts another value of a setting in force than the user's, and the user's again when that fits.
+/// Temporarily overrides the user's value of a Postgres setting, and restores the user's value when the
+/// override is no longer needed.
 ///
-/// A value from a file is overridden in a file that is read later. A value from ALTER SYSTEM wins over all
-/// files, so it is replaced, and kept in `matriarch.NAME` beside it: clones and rewinds take both along.
+/// A value from a configuration file is overridden in a file that Postgres reads later. A value from ALTER
+/// SYSTEM takes precedence over all files, so it must be replaced. The user's value is then saved in
+/// postgresql.auto.conf as `matriarch.NAME`, so that clones and rewinds copy both values together.
 package struct SettingOverrides {
-    /// The file of `SlotRecord` includes this file.
+    /// The name of the file that holds the overrides. Postgres reads it because the file of `SlotRecord`
+    /// includes it.
     package static let fileName = "matriarch_overrides.conf"
 
     let instance: PostgresInstance
@@ -14,12 +17,14 @@ package struct SettingOverrides {
 
     private var path: String { instance.data(Self.fileName) }
 
-    /// Does nothing where Postgres lacks the setting, or the user has not set it.
+    /// Puts into effect the value that `fit` derives from the user's value of the setting `name`. Does
+    /// nothing if this Postgres version lacks the setting, or if the user has not set it.
     ///
     /// - Parameters:
-    ///   - off: the setting's default; nil to do nothing unless it is overridden.
-    ///   - fit: gives the value for the user's.
-    /// - Returns: the two values, when a file was changed.
+    ///   - off: The setting's default value. If it is nil, the call does nothing unless the setting is
+    ///     currently overridden.
+    ///   - fit: A function that takes the user's value and returns the value to use.
+    /// - Returns: The user's value and the value now in use, or nil if no file was changed.
     @discardableResult
     func adapt(
         _ name: String, off: String?, _ fit: (String) throws -> String
@@ -36,8 +41,8 @@ package struct SettingOverrides {
         guard current != off ?? current || inForce?[1] != "" || isOverridden else { return nil }
 
         let (filed, altered, kept) = try sources(name, memo)
-        // The user's value, then those that were written in its place: the last, and the one before in case
-        // the agent ended between the two statements.
+        // The saved entry has the form "user's value|override|previous override". The third part exists in
+        // case the agent exits between the two ALTER SYSTEM statements below.
         let parts = kept?.split(separator: "|", omittingEmptySubsequences: false).map(String.init) ?? []
         let alteredRequest = altered.map { parts.dropFirst().contains($0) ? parts[0] : $0 }
         let requested = alteredRequest ?? filed ?? off ?? current
@@ -62,10 +67,11 @@ package struct SettingOverrides {
         return isChanged ? (requested, value) : nil
     }
 
-    /// Puts the user's value in force again.
+    /// Removes any override of the setting `name`, so that the user's value is in effect again.
     func restore(_ name: String) throws { try adapt(name, off: nil) { $0 } }
 
-    /// What the user's files say, what postgresql.auto.conf says, and what is kept there.
+    /// Returns three values, each nil if absent: the value of `name` in the user's configuration files, the
+    /// value of `name` in postgresql.auto.conf, and the saved entry `memo` in postgresql.auto.conf.
     private func sources(_ name: String, _ memo: String) throws -> (String?, String?, String?) {
         let rows = try session.query(
             """
@@ -79,10 +85,11 @@ package struct SettingOverrides {
         return (last("t", "f"), last("t", "t"), last("f", "t"))
     }
 
-    /// ALTER SYSTEM; a nil value is a reset.
+    /// Runs ALTER SYSTEM SET for the setting `name`, or ALTER SYSTEM RESET if `value` is nil.
     func alter(_ name: String, to value: String?) throws {
         try session.resumeLogging(until: deadline)
-        // Before Postgres 17, ALTER SYSTEM takes a name with a dot only if the session knows it.
+        // Before Postgres 17, ALTER SYSTEM accepts a custom setting (a name with a dot) only if the session
+        // has already defined that setting.
         if name.contains(".") { _ = try session.query("set \(name) = 'in use'", until: deadline) }
         let format = value == nil ? "alter system reset \(name)" : "alter system set \(name) = %L"
         let statement = try session.query(

@@ -2,18 +2,21 @@ internal import Config
 internal import Platform
 public import Supervision
 
-/// Whether the Postgres of this node would take what the cluster is to set on all members. Tried before
-/// anything is changed, with its own program and files.
+/// The result of testing whether this node's Postgres would accept a change of the cluster-wide settings. The
+/// test runs before anything is changed, and uses this node's own Postgres binaries and configuration files.
 public struct SettingsTrial: Hashable, Codable, Sendable {
-    /// Why Postgres would refuse the settings, with its own message where it has one.
+    /// The reason why the settings must be refused, in Postgres's own words if Postgres reported the error.
+    /// It is nil if the test found no error.
     public var refusal: String?
-    /// The settings that take effect only at a restart.
+    /// The names of the changed settings that take effect only after a restart.
     public var needRestart: [String] = []
-    /// The settings that ALTER SYSTEM sets here, which overrides the cluster's values.
+    /// The names of the changed settings that ALTER SYSTEM has set on this member, and so overrides the
+    /// cluster-wide value.
     public var overruled: [String] = []
-    /// Names that Postgres does not know here.
+    /// The names of the changed settings that this member's Postgres does not recognize.
     public var unknown: [String] = []
-    /// Why no trial server could judge the settings.
+    /// The reason why the settings could not be tested on a trial server (a temporary Postgres without data).
+    /// It is nil if nothing prevented the test.
     public var obstacle: String?
 
     private enum CodingKeys: String, CodingKey {
@@ -25,18 +28,23 @@ public struct SettingsTrial: Hashable, Codable, Sendable {
 }
 
 extension PostgresInstance {
-    /// Files and directories that Postgres is found by.
+    /// The settings that locate Postgres's own files and directories. They cannot be set cluster-wide.
     private static let placement: Set = ["config_file", "data_directory", "external_pid_file"]
     private static let sessionLibraries = ["session_preload_libraries", "local_preload_libraries"]
-    /// What a login can fail with.
+    /// The settings for which a wrong value makes every login fail.
     private static let ofLogins = sessionLibraries + ["dynamic_library_path", "client_encoding"]
 
+    /// Tests whether this member's Postgres would accept a change of the cluster-wide settings, without
+    /// applying the change.
+    ///
     /// - Parameters:
-    ///   - settings: with names in lower case.
-    ///   - reset: names of those that each member's own files are to set again.
-    ///   - isQuorum: commits shall wait for standbys from now on, which some releases get wrong.
-    ///   - tls: what the change means for TLS.
-    ///   - time: for the trial servers, and for the questions to a running Postgres, which may not answer.
+    ///   - settings: The settings to set. Their names must be in lower case.
+    ///   - reset: The names of the settings to remove, so that each member's own files decide them again.
+    ///   - isQuorum: Whether the change makes commits wait for standbys. Some Postgres minor releases have a
+    ///     bug in that wait, and are then refused.
+    ///   - tls: The effect of the change on TLS.
+    ///   - time: The time limit for the trial servers, and for the queries to the running Postgres, which may
+    ///     be unresponsive.
     public func trial(
         of settings: [PostgresSetting], reset: [String], isQuorum: Bool, tls: TLSTrial = TLSTrial(),
         within time: Duration
@@ -46,7 +54,8 @@ extension PostgresInstance {
         if trial.refusal == nil { trial.refusal = tls.refusal(to: settings, reset: reset, at: self) }
         let (server, deadline) = (TrialServer(self, within: time), Deadline.after(time))
         let change = DryStart.Change(set: settings, reset: reset, tls: tls.wanted)
-        // During a clone there is no data directory to try the settings with.
+        // The trial start is skipped while the member is being cloned, because there is then no data
+        // directory to test the settings with.
         if trial.refusal == nil, change != DryStart.Change(), DryStart.isPossible(at: self) {
             do { trial.refusal = try refusal(to: change, by: server) } catch {
                 trial.obstacle = "\(error)"
@@ -56,7 +65,8 @@ extension PostgresInstance {
         return trial
     }
 
-    /// Whether this member's stopped Postgres would start and let clients in with all that the cluster sets.
+    /// Tests whether this member's stopped Postgres would start and accept clients with the given
+    /// cluster-wide settings and access rules.
     public func trialOfStart(with settings: [PostgresSetting], _ access: AccessPolicy?, within time: Duration)
         -> SettingsTrial
     {
@@ -65,7 +75,8 @@ extension PostgresInstance {
         do {
             let shared = data(ClusterSettingsFile.name)
             let former = Files.exists(shared) ? try SettingLine.all(in: shared).compactMap(\.name) : []
-            // With any change the trial leaves out the rules that the member last ran with.
+            // `hba_file` is listed so that the change is never empty. For a non-empty change, `DryStart`
+            // ignores the access rules that the member last ran with.
             let start = DryStart(server, after: .init(set: settings, reset: former + ["hba_file"]))
             if let why = try start.failure() ?? refusal(toModulesOf: start)
                 ?? refusal(toSessionsOf: start, until: server.deadline)
@@ -84,7 +95,9 @@ extension PostgresInstance {
         return trial
     }
 
-    /// A fault that the member has without the change too is no reason to refuse: that would block repairs.
+    /// Returns the reason to refuse `change` after a trial start, or nil if there is none. A startup failure
+    /// that the member also has without the change is not a reason to refuse, because refusing would block
+    /// the changes that repair the member.
     private func refusal(to change: DryStart.Change, by server: TrialServer) throws -> String? {
         let start = DryStart(server, after: change)
         if let failure = try start.failure() {
@@ -95,7 +108,9 @@ extension PostgresInstance {
         return refusal(toModulesOf: start) ?? refusal(toSessionsOf: start, until: server.deadline)
     }
 
-    /// Postgres loads these libraries long after its start, and then looks for one function in each.
+    /// Checks that a changed `jit_provider` or `archive_library` is installed and defines its entry function,
+    /// and returns an error message if not. A trial start is not enough, because Postgres looks for those
+    /// functions only long after startup.
     private func refusal(toModulesOf start: DryStart) -> String? {
         let libraries = Libraries(self, path: start.values["dynamic_library_path"])
         let modules = [
@@ -122,8 +137,9 @@ extension PostgresInstance {
             do { try checkWaitingCommits() } catch { return error.description }
         }
         guard !settings.isEmpty, Files.exists(data("postgresql.conf")) else { return nil }
-        // Every user of the machine can see arguments, and a value may be a secret. This run would not
-        // validate such a value anyway: it is free text, or its extension is not loaded.
+        // Secret values are replaced by empty strings, because every user of the machine can see command-line
+        // arguments. `postgres -C` would not validate such a value anyway: the value is free text, or belongs
+        // to an extension that is not loaded.
         let given = ManagedSettings.asArguments(
             settings.map { ($0.name, SecretSettings.contains($0.name) ? "" : $0.value) })
         let managed: [String]
@@ -157,7 +173,8 @@ extension PostgresInstance {
         return nil
     }
 
-    /// "… FATAL:  invalid value …" without the time, the process and the exit code before it.
+    /// Extracts the message from Postgres's output. For example, "… FATAL: invalid value …" becomes "invalid
+    /// value …", without the timestamp, the process ID and the exit code that precede it.
     package static func errorMessage(in text: String) -> String {
         let parts = text.split(separator: " | ").map { line in
             ["FATAL:  ", "HINT:  ", "DETAIL:  "].compactMap { line.firstRange(of: $0)?.upperBound }.first
@@ -166,10 +183,13 @@ extension PostgresInstance {
         return parts.joined(separator: " ")
     }
 
-    /// A library that fails when a session loads it keeps everybody out. A start does not tell.
+    /// Returns an error message if new sessions would fail with the changed settings, and nil otherwise. For
+    /// example, a session library that fails to load locks out every client, and a trial start does not
+    /// reveal that.
     private func refusal(toSessionsOf start: DryStart, until deadline: Deadline) -> String? {
         guard Self.ofLogins.contains(where: start.change.touches) else { return nil }
-        // If logins fail without the settings too, only the files tell something.
+        // If logins fail even without the change, a test login proves nothing. The only remaining check is
+        // whether the library files exist.
         guard (try? openSession(until: deadline)) != nil else {
             let libraries = Libraries(self, path: start.values["dynamic_library_path"])
             return Self.sessionLibraries.lazy.compactMap { name in
@@ -204,10 +224,11 @@ extension PostgresInstance {
             let own = try MemberSetting.all(by: session, until: deadline)
             trial.overruled = own.filter { $0.origin == .alterSystem && names.contains($0.name) }.map(\.name)
             let known = Set(rows.firstColumn)
-            // A name with a dot belongs to an extension, which may not be loaded.
+            // A name with a dot is not reported as unknown, because it belongs to an extension that may not
+            // be loaded.
             trial.unknown = names.filter { !known.contains($0) && !$0.contains(".") }
         } catch {
-            // Only secondary information is missing then, and the status shows it later.
+            // A failed query loses only secondary information, which the status shows later anyway.
             Log.info("the agent can't query the settings of Postgres", [("error", "\(error)")])
         }
     }

@@ -1,32 +1,41 @@
 internal import Platform
 internal import Supervision
 
-/// Finds problems in the settings of the running Postgres: values that wait for a restart, values below what
-/// the WAL requires of a standby, and overrides of the settings that durability rests on.
+/// Detects problems in the settings of the running Postgres: changes that are pending a restart, standby
+/// settings that are lower than the primary's WAL requires, and overrides of the settings on which durability
+/// depends.
 ///
-/// The check runs after a reload, when replay pauses or resumes, and every half minute for the control file.
-/// It does not run more often, because pg_settings costs more than all other queries of a second.
+/// The check runs after a reload and when replay pauses or resumes. It also runs every 30 seconds, to notice
+/// changes in the control file. It does not run more often, because reading pg_settings costs more than all
+/// of the agent's other once-per-second queries together.
 final class SettingsWatch {
-    /// The facts that trigger a check. They come from the status query of each second.
+    /// The server state whose change triggers a new check. The values come from the status query that the
+    /// agent runs every second.
     struct Occasion: Hashable {
-        /// When the settings were last loaded, as Postgres prints it.
+        /// The time at which Postgres last loaded its configuration, as text in Postgres's format.
         var loaded: String?
-        /// The replay state; nil on a primary.
+        /// The pause state of WAL replay. It is nil on a primary.
         var replay: String?
     }
 
+    /// The result of one check of the settings.
     struct Finding: Hashable {
+        /// The names of the settings whose change is pending a restart.
         var pending: [String] = []
-        /// Settings below what the WAL requires. Replay stands still, and a promotion would end Postgres.
+        /// A description of a setting that is lower on this standby than the primary's WAL requires, or nil
+        /// if there is none. With such a setting, replay pauses, and a promotion would shut Postgres down.
         var unmet: String?
-        /// An error for which Postgres ignores all configuration files. A new primary's
-        /// `synchronous_standby_names` would not take effect.
+        /// An error that makes Postgres ignore all configuration files at a reload, or nil if there is none.
+        /// After a promotion, the new `synchronous_standby_names` would then not take effect.
         var unread: String?
-        /// The operator's request that this standby stay behind.
+        /// A description of the replay delay (`recovery_min_apply_delay`) on this standby. It is nil if
+        /// replay is not delayed.
         var delayed: String?
-        /// That delay is `ReplayPause`'s.
+        /// Whether the replay delay comes from the command line, where `ReplayPause` puts it to keep replay
+        /// paused across a restart.
         var wasStartedPaused = false
-        /// The `synchronous_standby_names` in force is not the configured one, or the archive or a default.
+        /// Whether the agent must configure Postgres again, because the synchronous replication settings, the
+        /// archive settings or the agent's defaults no longer match what the agent configured.
         var hasDrifted = false
         var standbyCapacity: Int?
         var archives = false
@@ -34,12 +43,13 @@ final class SettingsWatch {
 
     private var last: (occasion: Occasion, at: Instant, finding: Finding)?
 
-    /// The control file is read anew this often.
+    /// The maximum time between two checks. Each check on a standby reads the control file again.
     private static let interval = Duration.seconds(30)
-    /// More would only make `status` long.
+    /// The maximum number of pending settings that are reported. More names would only make the output of
+    /// `matriarch status` long.
     private static let namesShown = 8
 
-    /// Forgets what was found of another postmaster.
+    /// Discards the cached result, which is no longer valid once a different postmaster is running.
     func forget() { last = nil }
 
     func look(
@@ -48,7 +58,8 @@ final class SettingsWatch {
         if let last, last.occasion == occasion, last.at.elapsed < Self.interval { return last.finding }
         let required = occasion.replay == nil ? [:] : required() ?? [:]
         let names = required.keys.sorted() + ["recovery_min_apply_delay"]
-        // Postgres leaves `pending_restart` on for a value that was set and removed again.
+        // Postgres leaves `pending_restart` true for a setting that was added to a file and then removed
+        // again. The query filters out that case.
         let rows = try session.query(
             """
             select name, setting,
@@ -82,7 +93,9 @@ final class SettingsWatch {
         where current_setting('archive_mode') <> 'off'
         """
 
-    /// A base backup takes two walsenders and a slot, and the hold for the archive another slot.
+    /// Returns a query for the number of members that can stream from this server. Two walsenders are set
+    /// aside for a base backup. `reserved` is the number of replication slots to set aside: one for the base
+    /// backup, and another if a slot retains WAL for the archive.
     private static func capacity(besideSlots reserved: Int) -> String {
         """
         select least(current_setting('max_wal_senders')::int - 2,
@@ -91,7 +104,9 @@ final class SettingsWatch {
         """
     }
 
-    /// Whether a restart would bring what the files say, though the command line sets it now.
+    /// Whether a restart would apply `wanted`, the value in the configuration files, to a setting that the
+    /// command line currently overrides. A restart does not apply a value below the agent's minimum. The
+    /// result is true if `wanted` is nil, which means that no file value is overridden.
     private static func isAboveLeast(_ name: String, _ wanted: String?, running: Int) -> Bool {
         let least = [
             "max_wal_senders": ManagedSettings.walSenders, "max_replication_slots": ManagedSettings.slots,
@@ -101,7 +116,9 @@ final class SettingsWatch {
         return Int(wanted).map { $0 > running || $0 >= floor } ?? true
     }
 
-    /// For a single invalid value Postgres says that it "could not be applied", and takes the rest.
+    /// A query for an error that makes Postgres ignore all configuration files at a reload. The error
+    /// "setting could not be applied" is excluded, because it concerns a single invalid value, and Postgres
+    /// still applies the other settings.
     static let unread = """
         select 'Postgres cannot reload its configuration: ' || error || coalesce(' ' || name, '')
                || ', ' || sourcefile || ' line ' || sourceline
@@ -115,7 +132,8 @@ final class SettingsWatch {
         for row in rows.cells {
             guard let name = row[0] else { continue }
             let value = row[1].flatMap { Int($0) } ?? 0
-            // What a file says of a setting on our command line never comes into force: no restart brings it.
+            // Settings that the agent always passes on the command line are not reported as pending, because
+            // their value in a file never takes effect, even after a restart.
             if row[2] == "t", !ManagedSettings.argumentNames.contains(name),
                 isAboveLeast(name, row[4], running: value),
                 finding.pending.count < namesShown

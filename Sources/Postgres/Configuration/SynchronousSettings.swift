@@ -1,17 +1,22 @@
 internal import Supervision
 
-/// The two settings that durability rests on: whose acknowledgement counts, and whether a commit waits for it
-/// at all (docs/internals/durability.md: Synchronous commits).
+/// SQL queries about the two settings on which durability depends (docs/internals/durability.md: Synchronous
+/// commits). `synchronous_standby_names` decides which standbys' acknowledgements count, and
+/// `synchronous_commit` decides whether a commit waits for them at all.
 enum SynchronousSettings {
-    /// Levels of `synchronous_commit` that wait until a standby has it on disk, as files may spell them.
+    /// A SQL list of the *safe* levels of `synchronous_commit`, which wait until a standby has flushed the
+    /// commit to disk. The list includes the alternative spellings of `on`.
     private static let safeLevels = "('on', 'true', 'yes', '1', 'remote_apply')"
 
     static func isUnsafe(_ column: String) -> String { "lower(\(column)) not in \(safeLevels)" }
 
-    /// Whether what is in force differs from what our file says, or commits of a primary do not wait though
-    /// our file has a level for them.
+    /// A query that returns true if the settings have drifted from the agent's configuration file. That is
+    /// the case if the `synchronous_standby_names` in effect differs from the agent's value, or if on a
+    /// primary another file overrides the agent's `synchronous_commit` with a level that does not wait for
+    /// standbys.
     ///
-    /// A session that was there before says what it has loaded itself, which is the newest.
+    /// The query may run in a long-lived session, because a session reports the settings that it has reloaded
+    /// itself, and those are the newest.
     static let hasDrifted = """
         with files as (select lower(name) as name, setting, sourcefile, seqno from pg_file_settings)
         select current_setting('synchronous_standby_names') is distinct from own.rule
@@ -24,26 +29,30 @@ enum SynchronousSettings {
                   order by seqno desc limit 1) level on true
         """
 
-    /// Whether the server's level is below what is safe, or a role's or database's own hides it.
+    /// A query that returns true if the server-wide `synchronous_commit` does not wait for standbys. It also
+    /// returns true if a per-role or per-database value hides the server-wide value from the session.
     static let isLevelUnsafe = """
         select \(isUnsafe("setting")) or source not in ('default', 'configuration file')
         from pg_settings where name = 'synchronous_commit'
         """
 
-    /// Statements of clients that run now, each told from all others by its beginning.
+    /// A query that lists the client statements that are running now. Each statement is identified by its
+    /// backend's PID and its start time.
     static let statements = """
         select pid, extract(epoch from query_start) from pg_stat_activity
         where backend_type = 'client backend' and state = 'active' and usename <> current_user
         """
 
-    /// Ends the session of one of those statements. A session that has begun another statement stays.
+    /// A query that terminates the backend with PID $1 if that backend is still running the statement that
+    /// started at time $2. A session that has since begun another statement is left alone.
     static let endStatement = """
         select pg_terminate_backend(pid, 1000) from pg_stat_activity
         where pid = $1::int and state = 'active' and extract(epoch from query_start) = $2::numeric
         """
 
-    /// What the files but ours say of `synchronous_commit`, the winner first: the level, where, whether it is
-    /// below what is safe, and whether it was set by ALTER SYSTEM.
+    /// A query that lists the `synchronous_commit` entries in all configuration files except the agent's,
+    /// with the entry of highest precedence first. The columns are the level, the file, whether the level
+    /// does not wait for standbys, and whether ALTER SYSTEM set it.
     static let commitLevels = """
         select setting, sourcefile, \(isUnsafe("setting")), sourcefile like '%/postgresql.auto.conf'
         from pg_file_settings
@@ -51,7 +60,8 @@ enum SynchronousSettings {
         order by seqno desc
         """
 
-    /// How many roles and databases have a level of their own that is below what is safe.
+    /// A query that counts the per-role and per-database `synchronous_commit` values that do not wait for
+    /// standbys.
     static let weakRoles = """
         select count(*) from pg_db_role_setting,
             lateral (select split_part(entry, '=', 2) as level from unnest(setconfig) entry
@@ -59,9 +69,14 @@ enum SynchronousSettings {
         where \(isUnsafe("own.level"))
         """
 
-    /// Selects the walsenders that may still use an older `synchronous_standby_names`: $1 is their PIDs, $2
-    /// an LSN written since the reload, $3 the names in the new value. A walsender that is not caught up
-    /// releases no commit. Where its name was removed, its priority shows which value it uses.
+    /// A query that selects the walsenders that may still use an older `synchronous_standby_names`. $1 holds
+    /// the PIDs to check, $2 is an LSN that was written after the reload, and $3 holds the standby names in
+    /// the new value.
+    ///
+    /// A streaming walsender is selected until its standby has flushed $2. A walsender that is still catching
+    /// up is exempt from that test, because it releases no waiting commit. A walsender whose standby was
+    /// removed from the list is selected while its `sync_priority` is above zero, which shows that it uses
+    /// the old value.
     static let sendersBehind = """
         select pid, application_name, flush_lsn from pg_stat_replication
         where pid = any($1::int[])
@@ -72,13 +87,16 @@ enum SynchronousSettings {
         """
 }
 
-/// The server's own `synchronous_commit`, which sessions, roles and databases may set otherwise.
+/// The server-wide value of `synchronous_commit` that the agent writes to its configuration file. Sessions,
+/// roles and databases can still override the value.
 enum CommitLevel {
     case on, remoteApply
-    /// `on`, while statements from before may still go by a level that was not safe. The other spelling tells
-    /// an agent that is started meanwhile.
+    /// The level `on`, during a transition in which statements that started earlier may still commit with a
+    /// level that does not wait for standbys. The level is written as `true`, so that an agent that restarts
+    /// during the transition can recognize the transition and complete it.
     case rising
-    /// The files decide. This is used where an acknowledged commit may be lost.
+    /// The agent sets no level, so the operator's configuration files decide. This case is used with
+    /// asynchronous replication, where an acknowledged commit may be lost anyway.
     case asFilesSay
 
     var rawValue: String? {
@@ -92,7 +110,8 @@ enum CommitLevel {
 }
 
 extension ManagedConfiguration.SynchronousStandbys {
-    /// The standbys whose acknowledgement counts.
+    /// The names that appear in `synchronous_standby_names`. Only standbys with these names can acknowledge a
+    /// commit.
     package var names: [String] {
         switch self {
         case .none: []

@@ -1,12 +1,14 @@
 internal import Platform
 
-/// Shows from outside how a checkpoint gets on.
+/// Observes the progress of a checkpoint by reading the counters of Postgres's checkpointer process in /proc.
 struct Checkpointer {
     let pid: Int32
 
     var writtenBytes: UInt64? { counter("wchar:", in: "io") }
 
-    /// Changes while the process writes or syncs files, and stays while it waits for anything for good.
+    /// A snapshot of counters that change while the checkpointer writes or syncs files. The snapshot stays
+    /// the same while the process is stuck waiting, so comparing two snapshots shows whether the checkpoint
+    /// is making progress.
     var progress: [UInt64?] {
         [
             writtenBytes,

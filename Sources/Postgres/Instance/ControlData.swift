@@ -1,8 +1,9 @@
 internal import Platform
 package import Supervision
 
-/// What Postgres's control file says, as `pg_controldata` prints it.
+/// The contents of Postgres's control file (global/pg_control), parsed from the output of `pg_controldata`.
 package struct ControlData: Hashable, Sendable {
+    /// The "Database cluster state" in the control file.
     package enum State: Hashable, Sendable {
         /// Postgres was stopped cleanly as a primary, so the WAL ends with the shutdown checkpoint.
         case shutDown
@@ -11,7 +12,8 @@ package struct ControlData: Hashable, Sendable {
         case inRecovery
         /// Postgres was a running primary when it last wrote the file.
         case inProduction
-        /// Postgres was starting or stopping as a primary.
+        /// Postgres was in a transitional state, such as starting or stopping as a primary. The value is the
+        /// text that `pg_controldata` printed.
         case between(String)
     }
 
@@ -19,31 +21,37 @@ package struct ControlData: Hashable, Sendable {
     package var state: State
     var checkpoint: LSN
     var checkpointTimeline: Timeline
-    /// The minimum recovery point; zero when Postgres was not in recovery.
+    /// The minimum recovery point and its timeline. Both are zero if Postgres was not in recovery.
     var minimumRecovery: Position
     package var segmentBytes: UInt64
-    /// Where replay begins after a crash.
+    /// The REDO location of the latest checkpoint, where replay begins after a crash.
     package var redo: LSN
     var properties: DataProperties
-    /// Settings of the primary that a standby must not be below, by their names in postgresql.conf.
+    /// The primary's values of the settings that a standby must match or exceed, such as `max_connections`.
+    /// The keys are the names used in postgresql.conf.
     package var required: [String: Int]
 
-    /// The newest timeline that this directory certainly was on. After a promotion the checkpoint is still
-    /// the old timeline's for a while, but the minimum recovery point is not.
+    /// The newest timeline that this data directory is known to have reached. For a while after a promotion,
+    /// the latest checkpoint is still on the old timeline, but the minimum recovery point is already on the
+    /// new timeline.
     package var timeline: Timeline { max(checkpointTimeline, minimumRecovery.timeline) }
 
-    /// A lower bound for the end of the WAL.
+    /// A lower bound for the position at which the local WAL ends.
     var position: Position {
         Position(timeline: timeline, lsn: max(checkpoint, minimumRecovery.lsn))
     }
 
     package var wasRecovering: Bool { state == .shutDownInRecovery || state == .inRecovery }
 
-    /// - Throws: also when the file is damaged. `pg_controldata` then only warns, prints what it has read,
-    ///   and exits with 0.
+    /// Runs `pg_controldata` on `directory`, or by default on the data directory of `instance`, and parses
+    /// the output.
+    ///
+    /// - Throws: If the program fails, or if the control file is damaged. Damage is detected from the
+    ///   program's warning, because `pg_controldata` still prints the values and exits with status 0.
     package static func read(_ instance: PostgresInstance, directory: String? = nil) throws -> ControlData {
         let directory = directory ?? instance.dataDirectory
-        // A running server rewrites the file in place, so a single read may be torn.
+        // A running server rewrites the control file in place, so a read may see a partial write. The file
+        // counts as damaged only after three bad reads.
         for _ in 1...3 {
             let (exit, output, error) = try ChildProcess.run(
                 instance.program("pg_controldata"), ["-D", directory],
@@ -61,7 +69,7 @@ package struct ControlData: Hashable, Sendable {
                 + "keep this directory, and see \"The control file is damaged\" in the manual")
     }
 
-    /// A part of the error that the server's own functions give for a damaged file.
+    /// A substring of the error message that Postgres's SQL functions return if the control file is damaged.
     static let checksumError = "CRC checksum does not match value stored in"
 
     package init(parsing text: String) throws {
@@ -103,7 +111,8 @@ package struct ControlData: Hashable, Sendable {
         }
     }
 
-    /// The required settings as pg_controldata abbreviates them, and their full names.
+    /// The settings in `required`. Each pair has the abbreviated name that `pg_controldata` prints, and the
+    /// full name of the setting.
     private static let settingNames = [
         ("max_connections", "max_connections"), ("max_worker_processes", "max_worker_processes"),
         ("max_wal_senders", "max_wal_senders"), ("max_prepared_xacts", "max_prepared_transactions"),
@@ -120,8 +129,9 @@ package struct ControlData: Hashable, Sendable {
         }
     }
 
-    /// Where the WAL of a cleanly stopped primary ends: the end of the shutdown checkpoint's record. Its
-    /// standbys have flushed exactly this if they were connected.
+    /// Returns the position at which the WAL of a cleanly stopped primary ends, which is the end of the
+    /// shutdown checkpoint record. Standbys that were connected during the shutdown have flushed exactly up
+    /// to this position. Returns nil unless `state` is `shutDown`.
     func end(of directory: String) throws -> Position? {
         guard state == .shutDown else { return nil }
         let length = try recordLength(at: checkpoint, in: directory)
@@ -129,14 +139,15 @@ package struct ControlData: Hashable, Sendable {
         return Position(timeline: checkpointTimeline, lsn: end)
     }
 
-    /// The first four bytes of a record are its length; records begin at multiples of eight, so no page
-    /// border cuts them.
+    /// Reads the length of the WAL record at `position`, which is stored in the record's first four bytes.
+    /// Those bytes never cross a page boundary, because records are aligned to eight bytes.
     private func recordLength(at position: LSN, in directory: String) throws -> UInt64 {
         let name = WALNames.segment(position, timeline: checkpointTimeline, segmentBytes: segmentBytes)
         let path = "\(directory)/pg_wal/\(name)"
         let bytes = try Files.read(path, at: position.bytes % segmentBytes, count: 4)
         let length = UInt64(littleEndianBytes: bytes)
-        // 24 bytes of header; a checkpoint's record is far below one page.
+        // A valid length is at least the 24-byte record header, and a checkpoint record is much smaller than
+        // one page.
         guard bytes.count == 4, (24...8192).contains(length) else {
             throw PostgresError.refused(
                 "reading the shutdown checkpoint",
@@ -147,8 +158,9 @@ package struct ControlData: Hashable, Sendable {
     }
 }
 
-/// The page layout of WAL, to follow a record over page borders (access/xlog_internal.h: a header of 24 bytes
-/// on each page of 8 kB, 40 on the first one of a segment).
+/// Computes the positions of WAL records that cross page boundaries. As defined in Postgres's
+/// access/xlog_internal.h, each 8 kB page has a header of 24 bytes, and the first page of a segment has a
+/// header of 40 bytes.
 package struct WALPages {
     package static let pageBytes: UInt64 = 8192
     package var segmentBytes: UInt64
@@ -157,7 +169,8 @@ package struct WALPages {
 
     private func headerBytes(at page: UInt64) -> UInt64 { page % segmentBytes == 0 ? 40 : 24 }
 
-    /// A record that begins on a new page begins after the page's header.
+    /// Returns the LSN of the record that follows a record ending at `end`. If `end` is on a page boundary,
+    /// the next record begins after the page header.
     package func start(ofRecordAfter end: LSN) -> LSN {
         end.bytes % Self.pageBytes == 0 ? LSN(end.bytes + headerBytes(at: end.bytes)) : end
     }

@@ -1,14 +1,18 @@
 internal import Platform
 internal import Supervision
 
-/// What a copy of a member's data directory says of the cluster that it came from.
+/// Information about the cluster from which a copy of a data directory, such as a restored backup, was taken.
+/// The information is read from the files in the copy.
 public struct CopyOrigin: Sendable {
     public let systemIdentifier: UInt64
-    /// The addresses of the origin's members, as far as the copy's pg_hba names them.
+    /// The addresses of the original cluster's members, as far as they appear in the copy's generated
+    /// pg_hba.conf.
     public let addresses: Set<String>
-    /// Whether an operator has recovered the copy with settings of their own, and stopped it. That is how a
-    /// cluster is replaced on its own machines by hand.
+    /// Whether an operator has recovered the copy with their own settings and then shut it down cleanly.
+    /// Operators do this to replace a cluster manually on the same machines.
     public let isRecoveredByHand: Bool
+    /// The contents of the agent's settings file, matriarch.conf, in the copy. It is empty if the file cannot
+    /// be read.
     private let managed: String
 
     private static let secretHeading = "# The checksum of the cluster secret is "
@@ -33,19 +37,22 @@ public struct CopyOrigin: Sendable {
             })
     }
 
-    /// A copy of release 0.2 does not say which secret its origin has.
+    /// Whether the copy records a checksum of the original cluster's secret. A copy of data that release 0.2
+    /// managed has no such checksum.
     public var knowsSecret: Bool { managed.contains(Self.secretHeading) }
 
     public func hasSecret(hexadecimal: String) -> Bool {
         managed.contains(Self.secretHeading + Self.mark(ofSecret: hexadecimal) + ".\n")
     }
 
-    /// Tells one secret from another. It gives away 32 of a secret's 256 bits at most.
+    /// Returns a checksum that distinguishes one cluster secret from another. The checksum reveals at most 32
+    /// of the secret's 256 bits.
     public static func mark(ofSecret hexadecimal: String) -> String {
         String(CRC32C.checksum(hexadecimal.utf8), radix: 16)
     }
 
-    /// The comment in the managed settings by which a copy knows its origin's secret.
+    /// Returns the comment line for matriarch.conf that records the checksum of the cluster secret, so that a
+    /// later copy of the data can be matched to its cluster. The result is empty if the secret is unknown.
     static func secretLine(_ configuration: ManagedConfiguration, _ instance: PostgresInstance) -> String {
         let rotated = configuration.security?.secret.map { mark(ofSecret: $0.current) }
         return (rotated ?? instance.secretMark).map { "\(secretHeading)\($0).\n" } ?? ""

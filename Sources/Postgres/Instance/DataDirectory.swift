@@ -3,9 +3,10 @@ package import Platform
 internal import Supervision
 internal import Synchronization
 
-/// Questions to the data directory itself, whether Postgres runs or not.
+/// Inspects and validates the data directory through the file system. These functions work whether or not
+/// Postgres is running.
 package enum DataDirectory {
-    /// Whether the directory is missing or empty.
+    /// Whether the data directory is missing or empty. A `lost+found` entry is ignored.
     package static func isAbsent(_ instance: PostgresInstance) -> Bool {
         guard let names = try? Files.list(instance.dataDirectory) else {
             return Files.isMissing(instance.dataDirectory)
@@ -13,10 +14,10 @@ package enum DataDirectory {
         return names.allSatisfy { $0 == "lost+found" }
     }
 
-    /// A new data directory is built beside the old one and renamed over it, which a mount point does not
-    /// allow.
+    /// Checks that a clone could replace the data directory. A new data directory is built next to the old
+    /// one and then renamed over it, which is impossible if the data directory is a mount point.
     ///
-    /// - Throws: what is wrong, with the remedy as its message.
+    /// - Throws: An error that describes the problem, with the remedy as its message.
     static func checkReplaceable(_ instance: PostgresInstance) throws(PostgresError) {
         let directory = instance.dataDirectory
         guard Files.isMountPoint(directory) else { return }
@@ -26,12 +27,15 @@ package enum DataDirectory {
                 + "data into the subdirectory, and set data_directory to it")
     }
 
-    /// The major version that created the data directory.
+    /// Returns the Postgres major version of the data directory, from its PG_VERSION file.
     package static func version(_ instance: PostgresInstance) throws(SystemError) -> String {
         try Files.readText(instance.data("PG_VERSION"), limit: 64).filter { !$0.isWhitespace }
     }
 
-    /// - Throws: why this Postgres cannot run on the data directory, as a message for the operator.
+    /// Checks that the data directory belongs to the current system user, is a Postgres data directory, and
+    /// has the same major version as the binaries.
+    ///
+    /// - Throws: An error that tells the operator why Postgres cannot run on the data directory.
     package static func checkKind(_ instance: PostgresInstance) throws {
         let directory = instance.dataDirectory
         let owner = try Files.owner(of: directory).uid
@@ -50,7 +54,8 @@ package enum DataDirectory {
         }
         let version = try version(instance)
         let binaries = try binaryVersion(instance)
-        // An upgrade or a clone changes both under the marker.
+        // The versions may differ while `tornMarker` exists, because an upgrade or a clone changes both the
+        // data and the binaries during that time.
         guard version == binaries || Files.exists(instance.tornMarker) else {
             let bin = instance.binDirectory
             throw PostgresError.refused(
@@ -62,7 +67,8 @@ package enum DataDirectory {
         }
     }
 
-    /// - Throws: also for damage, which a clone repairs.
+    /// Runs `checkKind`, and also checks that the control file exists. A missing control file is damage that
+    /// a new clone would repair.
     package static func check(_ instance: PostgresInstance) throws {
         try checkKind(instance)
         guard Files.exists(instance.data("global/pg_control")) || Files.exists(instance.tornMarker) else {
@@ -71,7 +77,9 @@ package enum DataDirectory {
         }
     }
 
-    /// Also refuses a data directory that must never be started, whatever the state file says.
+    /// Runs `check`, and also throws if Postgres must not be started on the data directory, because a rewind
+    /// was interrupted or pg_upgrade has begun to modify it. The check does not rely on the agent's state
+    /// file.
     package static func checkForStart(_ instance: PostgresInstance) throws {
         try check(instance)
         if Files.exists(instance.tornMarker) {
@@ -90,9 +98,11 @@ package enum DataDirectory {
 
     private static let lastBinary = Mutex<(stamp: Files.Stamp, version: String)?>(nil)
 
-    /// "15", from "postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)".
+    /// Returns the major version of the `postgres` binary, for example "15" if `postgres --version` prints
+    /// "postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)".
     ///
-    /// Runs the program only when its file has changed, since every stop and start asks while clients wait.
+    /// The result is cached until the binary's file changes, because every stop and start of Postgres needs
+    /// the version while clients are waiting.
     package static func binaryVersion(_ instance: PostgresInstance) throws -> String {
         let stamp = Files.stamp(instance.program("postgres"))
         if let last = lastBinary.withLock({ $0 }), last.stamp == stamp { return last.version }
@@ -109,7 +119,8 @@ package enum DataDirectory {
         return Term(text.filter { !$0.isWhitespace })
     }
 
-    /// Removes the directory that a clone has replaced, once the clone is known to be valid and undamaged.
+    /// Removes the old data directory that a clone has replaced, once the clone is known to be valid and
+    /// undamaged.
     static func releasePrevious(_ instance: PostgresInstance) {
         let previous = PreviousData(instance: instance)
         guard previous.exists, !previous.isKept, !DamageRecord.of(instance).isCloneUnchecked else { return }

@@ -2,7 +2,8 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// Reads the `DataProperties` of this machine's data, and of another member's.
+/// Determines the `DataProperties` (checksums, WAL segment size and CPU architecture) of the local data
+/// directory or of another server.
 extension DataProperties {
     private static let ownArchitecture: String? = {
         var names = utsname()
@@ -10,16 +11,19 @@ extension DataProperties {
         return withUnsafeBytes(of: names.machine) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
     }()
 
-    /// - Parameter checksums: `data_checksums`, or the control file's number for it. PostgreSQL 19 has
-    /// further
-    ///   values while it switches checksums on or off, and these count as unknown.
+    /// Creates the properties of a data directory on this machine.
+    ///
+    /// - Parameter checksums: The value of `data_checksums`, or the checksum version from the control file.
+    ///   PostgreSQL 19 has additional values while it is turning checksums on or off, and those values count
+    ///   as unknown.
     init(ofLocalDataWith checksums: String?, segmentBytes: UInt64) {
         self.init(
             hasChecksums: Self.isOn(checksums), walSegmentBytes: segmentBytes,
             architecture: Self.ownArchitecture)
     }
 
-    /// Asks a server that may be on another machine. SQL does not tell its architecture.
+    /// Queries the properties of a server that may be on another machine. The architecture stays unknown,
+    /// because it is not available through SQL.
     init(askedOf session: Connection) throws(PostgresError) {
         let row = try session.query(
             "select current_setting('data_checksums'), bytes_per_wal_segment from pg_control_init()",

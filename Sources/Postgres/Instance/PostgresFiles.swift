@@ -1,20 +1,22 @@
 internal import Glibc
 package import Platform
 
-/// The part of a data directory that belongs to Postgres. Rewinds and clones replace this part and touch
-/// nothing else (docs/internals/rejoin.md: Whose files).
+/// Moves, copies and removes the files in a data directory that belong to Postgres. Rewinds and clones
+/// replace only these files, and leave all other files alone (docs/internals/rejoin.md: Whose files).
 ///
-/// A `subpath` is a path within the data directory, such as "base/5"; "" is the data directory itself.
+/// A `subpath` is a path relative to the data directory, such as "base/5". The empty subpath is the data
+/// directory itself.
 package enum PostgresFiles {
-    /// These directories never move, only their contents do, because each may be a link or a mount point.
+    /// Postgres's top-level directories. Only their contents are moved, never the directories themselves,
+    /// because each of them may be a symbolic link or a mount point.
     package static let directories = [
         "base", "global", "pg_commit_ts", "pg_dynshmem", "pg_logical", "pg_multixact", "pg_notify",
         "pg_replslot", "pg_serial", "pg_snapshots", "pg_stat", "pg_stat_tmp", "pg_subtrans", "pg_tblspc",
         "pg_twophase", "pg_wal", "pg_xact",
     ]
 
-    /// Files that describe the data and have no meaning without it. PG_VERSION is not among them: it chooses
-    /// the programs also while there is no data.
+    /// The top-level files that describe the data and are meaningless without it. PG_VERSION is not listed,
+    /// because it selects the Postgres binaries even while there is no data.
     private static let companions = [
         "backup_label", "backup_label.old", "backup_manifest", "tablespace_map", "tablespace_map.old",
         PostmasterFile.name, "postmaster.opts", "current_logfiles", "standby.signal", "recovery.signal",
@@ -22,8 +24,9 @@ package enum PostgresFiles {
         SlotFiles.fetchedName,
     ]
 
-    /// The names that Postgres uses in these subpaths, as regular expressions that Swift and Postgres read
-    /// alike. In other subpaths all names except `lost+found` are Postgres's.
+    /// Regular expressions for the names that Postgres uses in certain directories, keyed by subpath. The
+    /// expressions must mean the same in Swift and in Postgres. In all other subdirectories, every name
+    /// except `lost+found` belongs to Postgres.
     static let patterns = [
         "base": "[0-9]+",
         "global": "[0-9]+(_fsm|_vm|_init)?([.][0-9]+)?|pg_control|pg_filenode[.]map([.]tmp)?"
@@ -33,7 +36,8 @@ package enum PostgresFiles {
             + "|archive_status|summaries|xlogtemp[.][0-9]+|RECOVERYXLOG|RECOVERYHISTORY",
     ]
 
-    /// The names in `directory` that are Postgres's, if it is the given subpath of a data directory.
+    /// Returns the names in `directory` that belong to Postgres, treating `directory` as the given subpath of
+    /// a data directory.
     package static func names(in directory: String, as subpath: String) throws -> [String] {
         let names = try Files.listIfPresent(directory)
         if subpath.isEmpty { return (directories + companions).filter(names.contains) }
@@ -42,7 +46,8 @@ package enum PostgresFiles {
         return names.filter { $0.wholeMatch(of: expression) != nil }
     }
 
-    /// Moves Postgres's files from one directory into another, durably; between disks by copying.
+    /// Durably moves Postgres's files from the directory `old` to the directory `new`. Between different file
+    /// systems, the files are copied and then removed.
     static func move(_ subpath: String = "", from old: String, to new: String) throws {
         if !Files.exists(new) { try Files.makeDirectory(new, mode: try Files.mode(of: old) | 0o700) }
         let names = try names(in: old, as: subpath)
@@ -50,7 +55,8 @@ package enum PostgresFiles {
         if !names.isEmpty { for directory in [new, old] { try Files.syncDirectory(directory) } }
     }
 
-    /// Moves one file, link or directory. A link to a directory of Postgres and a mount point stay, emptied.
+    /// Moves one file, symbolic link or directory from `old` to `new`. If `old` is a mount point or a link to
+    /// one of Postgres's directories, only its contents are moved, and `old` stays in place.
     static func moveEntry(_ subpath: String, _ old: String, to new: String) throws {
         if directories.contains(subpath) {
             if Files.isDirectory(old) { try move(subpath, from: old, to: new) }
@@ -59,7 +65,9 @@ package enum PostgresFiles {
         let isDirectory = isDirectory(subpath, old)
         if !isDirectory || (Files.kind(of: old) == S_IFDIR && !Files.exists(new)) {
             do throws(SystemError) { return try Files.move(old, to: new) } catch {
-                // A mount point is busy, or forbidden where the directory below it is root's.
+                // The code below moves the contents instead if the target is on another file system (EXDEV),
+                // or if the source is a mount point. Renaming a mount point fails with EBUSY, or with EACCES
+                // if root owns the underlying directory.
                 guard error.code == EXDEV || (isDirectory && [EBUSY, EACCES].contains(error.code)) else {
                     throw error
                 }
@@ -74,7 +82,7 @@ package enum PostgresFiles {
         }
     }
 
-    /// Copies Postgres's files into a directory that is there, durably.
+    /// Durably copies Postgres's files from the directory `old` to the directory `new`, which must exist.
     static func copy(_ subpath: String, from old: String, to new: String) throws {
         for name in try names(in: old, as: subpath) {
             let (inner, source, target) = (child(name, of: subpath), "\(old)/\(name)", "\(new)/\(name)")
@@ -88,7 +96,7 @@ package enum PostgresFiles {
         try Files.syncDirectory(new)
     }
 
-    /// Removes Postgres's files from a directory, durably.
+    /// Durably removes Postgres's files from `directory`.
     package static func remove(_ subpath: String = "", in directory: String) throws {
         let names = try names(in: directory, as: subpath)
         for name in names {
@@ -105,7 +113,8 @@ package enum PostgresFiles {
         if !names.isEmpty { try Files.syncDirectory(directory) }
     }
 
-    /// A link, a mount point and a directory with somebody's files in it stay.
+    /// Removes the directory at `path` if it is empty. A symbolic link, a mount point, or a directory that
+    /// still contains files is left in place without an error.
     package static func removeIfEmpty(_ path: String) throws(SystemError) {
         do { try system("rmdir", path) { rmdir(path) } } catch {
             guard [ENOTDIR, EBUSY, ENOTEMPTY, EEXIST].contains(error.code) else { throw error }
@@ -116,7 +125,8 @@ package enum PostgresFiles {
         subpath.isEmpty ? name : "\(subpath)/\(name)"
     }
 
-    /// Of the links, only one that stands for a database is followed: any other may lead anywhere.
+    /// Whether `path` should be treated as a directory. A symbolic link is followed only if it is a database
+    /// directory under base, because any other link could point to files that do not belong to Postgres.
     private static func isDirectory(_ subpath: String, _ path: String) -> Bool {
         Files.directory(of: subpath) == "base" ? Files.isDirectory(path) : Files.kind(of: path) == S_IFDIR
     }

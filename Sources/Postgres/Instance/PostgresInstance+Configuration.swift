@@ -1,7 +1,8 @@
 public import Config
 
 extension PostgresInstance {
-    /// The node's places and programs, without what only its agent adds: logs, tuning, logins and TLS.
+    /// Creates the instance from the paths and binaries in a node's configuration. The properties that only
+    /// the agent needs (logs, tuning, logins and TLS) keep their defaults.
     public init(_ node: Configuration) {
         self.init(
             dataDirectory: node.dataDirectory, binDirectory: node.postgresBinDirectory,

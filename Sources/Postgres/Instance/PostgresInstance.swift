@@ -1,44 +1,55 @@
 internal import Platform
 
-/// The paths and fixed settings of the local Postgres: all that is known of it before it runs.
+/// The paths and fixed settings of this node's Postgres. All of these values are known without a running
+/// server.
 public struct PostgresInstance: Hashable, Sendable {
     public var dataDirectory: String
-    /// Where the programs are now. A value that is set here counts whatever an upgrade has recorded.
+    /// The directory of the Postgres binaries. A directory that a major upgrade recorded in `programsFile`
+    /// takes precedence over the configured one. Assigning to this property overrides both.
     public var binDirectory: String {
         get { programsFile?.directory ?? configuredBinDirectory }
         set { (configuredBinDirectory, programsFile) = (newValue, nil) }
     }
     private(set) var configuredBinDirectory: String
     public var programsFile: ProgramsFile?
-    /// The value of `allow_newer_postgres`.
+    /// The value of the setting `allow_newer_postgres`, which permits major versions that are newer than the
+    /// supported ones.
     public var allowsNewerVersion = false
-    /// Where `pg_wal` lies, when the operator wants it on a disk of its own.
+    /// The directory for `pg_wal`, if the operator wants WAL on a separate disk. It is nil if `wal_directory`
+    /// is not set.
     public var walDirectory: String?
-    /// The value of `tuning_memory`, in bytes.
+    /// The value of the setting `tuning_memory`, in bytes. It is nil if the setting is not set.
     public var tuningMemory: UInt64?
-    /// This directory holds the gate's service file and the password file of a running clone or rewind, both
-    /// with mode 0600.
+    /// The agent's directory for runtime files. Among them are the libpq service file that the walreceiver
+    /// needs in order to connect, and the password file of a running clone or rewind. Both files have mode
+    /// 0600.
     public var runtimeDirectory: String
-    /// Where Postgres makes its unix socket.
+    /// The directory in which Postgres creates its Unix socket.
     public var socketDirectory: String
     public var port: Int
     public var listenAddresses: String
     public var clusterName: String
-    /// This role is used until the data directory itself says which role is the agent's.
+    /// The configured name of the agent's superuser role. Once the data directory has a generated
+    /// pg_ident.conf, the name in that file is used instead.
     public var adminRole: String
-    /// The superuser that `SpareLogin` tries where it knows of no other; nil turns that way in off.
+    /// The operator's superuser role, which `SpareLogin` tries when the agent's own role is locked out. If it
+    /// is nil, that fallback login is disabled.
     public var operatorRole: String?
-    /// A pooler before Postgres is told to pause while the primary changes.
+    /// Whether a connection pooler runs in front of Postgres. The pooler is paused while the primary changes.
     public var hasPooler = false
-    /// Nil where members authenticate each other by password alone.
+    /// The configuration of the option `replication_certificates`. It is nil if members do not use their
+    /// agents' certificates for replication.
     public var replicationTLS: ReplicationTLS?
-    /// The value of `pgbackrest_program`; nil has the program searched for.
+    /// The path of pgBackRest from the setting `pgbackrest_program`. If it is nil, the agent searches for the
+    /// program.
     public var backupProgram: String?
-    /// Keeps the output of programs that have failed; nil has none kept.
+    /// The directory that keeps the output of failed programs. If it is nil, that output is not saved.
     public var logDirectory: String?
-    /// The path of the `CollationMemory`; nil has nothing remembered.
+    /// The path of the file in which `CollationMemory` records the last successful collation check. If it is
+    /// nil, nothing is recorded.
     public var collationFile: String?
-    /// Tells the cluster secret with which the agent started from any other (`CopyOrigin.mark`).
+    /// A checksum of the cluster secret with which the agent started, as computed by `CopyOrigin.mark`. It
+    /// distinguishes secrets without revealing them.
     public var secretMark: String?
 
     public init(
@@ -55,56 +66,66 @@ public struct PostgresInstance: Hashable, Sendable {
         self.adminRole = adminRole
     }
 
-    /// The application name of all our own sessions.
+    /// The `application_name` of all of the agent's own sessions.
     static let applicationName = "matriarchd"
 
     package func data(_ name: String) -> String { dataDirectory + "/" + name }
-    /// Resolves a path as Postgres does: a relative one begins in the data directory.
+    /// Resolves `path` as Postgres does: a relative path is relative to the data directory.
     package func absolute(_ path: String) -> String { path.hasPrefix("/") ? path : data(path) }
     package func program(_ name: String) -> String { binDirectory + "/" + name }
 
     package var standbySignal: String { data("standby.signal") }
     var bootstrapMarker: String { data("matriarch.founding") }
-    /// The old data directory, kept until the clone that replaced it is valid.
+    /// The path at which the old data directory is kept until the clone that replaced it is known to be
+    /// valid.
     package var previousDirectory: String { dataDirectory + ".previous" }
-    /// A clone or a first database is built here. Anything found here at the start is a leftover.
+    /// The directory in which a clone or a new cluster's first database is built. Anything that is already in
+    /// this directory when such work begins is left over from an interrupted attempt.
     package var unfinishedDirectory: String { dataDirectory + ".unfinished" }
 
-    /// Existing data that the cluster will be bootstrapped from, and the marker that it carries until then.
+    /// The directory that holds existing data from which the cluster will be bootstrapped (*adopted* data).
+    /// Until the bootstrap, that data contains the file `adoptedMarker`.
     package var adoptedDirectory: String { dataDirectory + ".adopted" }
     package var adoptedMarker: String { data("matriarch.adopted") }
-    /// What `adoptedMarker` holds in a standby's data. In a primary's it is empty.
+    /// The contents of the file `adoptedMarker` if the adopted data comes from a standby. If the data comes
+    /// from a primary, the file is empty.
     package static let adoptedStandbyMark = Array("standby\n".utf8)
 
-    /// Whether the data is an adopted primary's, on which no agent has started Postgres.
+    /// Whether the data directory was adopted from a primary, and no agent has started Postgres on it yet.
     var holdsAdoptedPrimary: Bool { Files.size(of: adoptedMarker) == 0 }
 
-    /// Such data counts as absent until a bootstrap takes it, since only a node without data bootstraps.
+    /// Whether the data directory holds an adopted primary that no bootstrap has claimed yet. Such data is
+    /// reported as absent, because only a node without data may bootstrap a cluster.
     var awaitsBootstrap: Bool { holdsAdoptedPrimary && !Files.exists(bootstrapMarker) }
 
-    /// These hold the rules and the maps of adopted data until the cluster's document does.
+    /// Returns the paths of the files that keep the pg_hba.conf rules and pg_ident.conf maps of adopted data,
+    /// until they are stored in the replicated cluster state.
     package static func adoptedAccessFiles(in directory: String) -> [String] {
         ["hba", "ident"].map { "\(directory)/matriarch.adopted_\($0)" }
     }
 
-    /// This marker exists while the data directory is neither the old nor the new data, for readers that have
-    /// no other state.
+    /// The path of a marker file that exists while a rewind, clone or upgrade has only partly replaced the
+    /// data directory. The marker lets code that has no access to the agent's state recognize that the data
+    /// is unusable.
     package var tornMarker: String { dataDirectory + ".rewinding" }
-    /// WAL that this member gave up in failovers is kept here for the operator. The agent never reads it.
+    /// The directory in which diverged WAL, which this member had to discard after a failover, is saved for
+    /// the operator. The agent never reads this WAL.
     package var divergedDirectory: String { dataDirectory + ".diverged" }
-    /// See `ReplayPause`.
+    /// The path of the marker that records that the operator has paused WAL replay (see `ReplayPause`).
     var pauseMarker: String { dataDirectory + ".paused" }
-    /// See `DamageRecord`.
+    /// The path of the file that records damaged pages in the local data (see `DamageRecord`).
     var damageFile: String { dataDirectory + ".damage" }
-    /// Where release 0.2 kept this node's own configuration during a rewind or a clone.
+    /// The directory in which release 0.2 kept this node's configuration files during a rewind or a clone. A
+    /// clone recovers any files that are left in this directory.
     package var keptDirectory: String { dataDirectory + ".wal" }
 
-    /// What runs in a directory of its own beside the data directory. The agent removes that afterwards.
+    /// The kinds of task that work in a temporary directory next to the data directory. The agent removes the
+    /// temporary directory when the task is finished.
     package enum Scratch: String, CaseIterable { case verify, rehearsal, upgrade }
 
     package func directory(of scratch: Scratch) -> String { "\(dataDirectory).\(scratch.rawValue)" }
 
-    /// The paths beside the data directory that the agent writes or removes.
+    /// All paths next to the data directory that the agent writes or removes.
     package var pathsBesideData: [String] {
         [
             previousDirectory, unfinishedDirectory, adoptedDirectory, tornMarker, divergedDirectory,
@@ -113,17 +134,19 @@ public struct PostgresInstance: Hashable, Sendable {
             + Scratch.allCases.map(directory(of:))
     }
 
-    /// Connection parameters of the agent's own role over the unix socket.
+    /// The libpq parameters for connecting as the agent's own role over the Unix socket.
     ///
-    /// They turn session libraries off: a library that fails must not lock out the role that can remove it.
-    /// `openSession` also finds a database.
+    /// The parameters clear `session_preload_libraries`, because a library that fails to load must not lock
+    /// out the role that can remove it. They name only one database, whereas `openSession` also falls back to
+    /// other databases.
     var localParameters: [String: String] {
         var parameters = clientParameters
         parameters["options"]? += SessionOptions.text(["session_preload_libraries="])
         return parameters
     }
 
-    /// The same parameters with the libraries that clients' sessions load.
+    /// The libpq parameters for connecting as the agent's own role over the Unix socket. Unlike
+    /// `localParameters`, they let the session load the same libraries as clients' sessions.
     var clientParameters: [String: String] {
         [
             "host": socketDirectory, "port": String(port),
@@ -133,16 +156,19 @@ public struct PostgresInstance: Hashable, Sendable {
         ]
     }
 
-    /// The version of the data directory, or else of the programs; major 0 when neither can be read.
+    /// The major version of the data directory, or of the binaries if the data directory has no readable
+    /// version. The major version is 0 if neither can be read.
     package var version: PostgresVersion {
         let text = (try? DataDirectory.version(self)) ?? (try? DataDirectory.binaryVersion(self))
         return PostgresVersion(major: text.flatMap { Int($0) } ?? 0)
     }
 
-    /// Runs one of Postgres's programs to its end, with English messages, and returns its standard output.
+    /// Runs the Postgres program `name` with English messages, waits for it to exit, and returns its standard
+    /// output.
     ///
-    /// - Parameter keepsLog: false for a probe, which must not wait for the disk of the logs.
-    /// - Throws: with the last lines of its output, when it fails or needs longer than `limit` seconds.
+    /// - Parameter keepsLog: Whether to save the output of a failed run in a log file. A probe must pass
+    ///   false, so that it never blocks on the disk that holds the logs.
+    /// - Throws: An error with the last lines of the output, if the program fails or exceeds `timeout`.
     package func run(_ name: String, _ arguments: [String], timeout: Duration, keepsLog: Bool = false) throws
         -> String
     {
@@ -157,7 +183,9 @@ public struct PostgresInstance: Hashable, Sendable {
         return output
     }
 
-    /// Our environment without what would change how Postgres's programs behave or speak.
+    /// The environment for running Postgres programs. It is the agent's own environment without the `PG…`
+    /// variables, which would change the programs' behavior, and with `LC_ALL=C` so that messages are in
+    /// English.
     package static var plainEnvironment: [String: String] {
         var variables = ChildProcess.ownEnvironment.filter { !$0.key.hasPrefix("PG") }
         variables["LC_ALL"] = "C"

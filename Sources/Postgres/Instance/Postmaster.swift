@@ -1,10 +1,12 @@
 internal import Glibc
 package import Platform
 
-/// A worker thread's access to the guard: one short connection per request, under the agent's own session.
+/// Lets a worker thread send requests to the *guard*, which is the parent process that starts and stops
+/// Postgres. Each request uses its own short-lived connection, and carries the agent's session number.
 public struct GuardEndpoint: Sendable {
     public let socketPath: String
-    /// The session that the agent's control thread has said hello with: the guard obeys the newest one only.
+    /// The session number that the agent's control thread has registered with the guard. The guard obeys only
+    /// requests from the newest session.
     public let session: Int64
 
     public init(socketPath: String, session: Int64) {
@@ -18,7 +20,9 @@ public struct GuardEndpoint: Sendable {
         try GuardClient(socketPath: socketPath, session: session).request(request)
     }
 
-    /// - Returns: the state after the start.
+    /// Asks the guard to start Postgres. The call also succeeds if Postgres is already running.
+    ///
+    /// - Returns: The guard's state after the start.
     func start(standby: Bool, _ arguments: [String], _ environment: [String: String]) throws -> GuardState {
         let answer = try ask(.start(standby: standby, arguments: arguments, environment: environment))
         if case .refused(let state, let reason, let explanation) = answer {
@@ -28,24 +32,26 @@ public struct GuardEndpoint: Sendable {
         return answer.state
     }
 
-    /// Waits until nothing of Postgres is left, or the timeout expires.
+    /// Waits until the guard reports that no Postgres process is left, or until the timeout expires.
     func awaitDeath(within timeout: Duration) throws {
         try Deadline.poll(for: timeout, every: .milliseconds(5)) { try state().postmaster == nil }
     }
 }
 
-/// The running postmaster, proven to be the one of our data directory.
+/// A running postmaster process that has been verified to belong to this member's data directory.
 package struct Postmaster {
     let instance: PostgresInstance
     package let entry: ProcessTable.Entry
 
-    /// Finds the postmaster by postmaster.pid, which alone proves nothing: the PID may have passed to another
-    /// process.
+    /// Returns the postmaster that postmaster.pid names, or nil if it is not running. The PID alone is not
+    /// trusted, because it may have been reused by another process, so the process's working directory is
+    /// checked too.
     package static func find(_ instance: PostgresInstance) -> Postmaster? {
         PostmasterFile(in: instance.dataDirectory)?.pid.flatMap { Postmaster(instance, pid: $0) }
     }
 
-    /// - Returns: nil when the process does not run, or not in our data directory.
+    /// Returns nil if the process `pid` is not running, or if its working directory is not the data directory
+    /// of `instance`.
     init?(_ instance: PostgresInstance, pid: Int32) {
         guard let entry = ProcessTable.entry(pid), entry.state != "Z",
             ProcessTable.isIn(instance.dataDirectory, pid)
@@ -63,22 +69,23 @@ package struct Postmaster {
 
     func signal(_ number: Int32) throws(SystemError) { try ProcessHandle(entry)?.signal(number) }
 
-    /// Processes that receive WAL, or are about to.
+    /// Returns the postmaster's walreceiver processes, including any that have not connected yet.
     func walReceivers() throws(SystemError) -> [ProcessTable.Entry] { try children("walreceiver") }
 
-    /// The startup process, which replays WAL.
+    /// Returns the startup process, which replays WAL, or nil if there is none.
     func startup() throws(SystemError) -> ProcessTable.Entry? { try children("startup").first }
 
     func checkpointer() throws(SystemError) -> Checkpointer? {
         try children("checkpointer").first.map { Checkpointer(pid: $0.pid) }
     }
 
-    /// The processes of clients that have not logged in yet.
+    /// Returns the PIDs of the backends whose clients have not finished logging in.
     func logins() throws(SystemError) -> [Int32] {
         try ProcessTable.children(besideTheirParent: entry.pid).map(\.pid).filter(Self.isLoggingIn)
     }
 
-    /// Until its client's first packet a process has the postmaster's title.
+    /// Whether the process title of `child` shows a login in progress. Until the client's first packet
+    /// arrives, a backend still has the postmaster's title, which does not begin with "postgres:".
     static func isLoggingIn(_ child: Int32) -> Bool {
         let words = ProcessTable.title(of: child).split(separator: " ")
         guard let first = words.first, let last = words.last else { return false }
@@ -93,16 +100,20 @@ package struct Postmaster {
         }
     }
 
-    /// How long a walreceiver may take to end by itself, while it waits for neither disk nor processor.
+    /// How long a walreceiver may take to exit after SIGTERM. The timeout restarts while the process is
+    /// running, waiting for a CPU, or waiting for the disk.
     private static let timeout = Duration.seconds(1)
-    /// A walreceiver that was just forked shows its title only after this time.
+    /// The delay before the second search for walreceivers. A newly forked walreceiver needs this long to set
+    /// the process title by which it is found.
     private static let secondLook = Duration.milliseconds(20)
 
-    /// Ends every walreceiver and waits until it is gone.
+    /// Terminates every walreceiver process and waits until all have exited.
     ///
-    /// One that does not obey is killed; Postgres then ends as a whole, and is started again by its agent.
+    /// A walreceiver that does not exit after SIGTERM is killed with SIGKILL. The whole Postgres server then
+    /// shuts down, and the agent restarts it.
     ///
-    /// - Parameter meanwhile: done while the first ones end.
+    /// - Parameter meanwhile: Work to run after the first SIGTERM is sent, while the walreceivers are
+    ///   exiting.
     func endWALReceivers(meanwhile: () throws -> Void = {}) throws {
         let lookAgain = Deadline.after(Self.secondLook)
         let first = try askToEnd()

@@ -1,11 +1,12 @@
 internal import Glibc
 public import Platform
 
+/// The checks of the user, the binaries and the directories that must pass before the agent starts.
 extension PostgresInstance {
-    /// Checks that Postgres can run here before anything is begun.
+    /// Checks that Postgres can run on this machine, before the agent changes anything.
     ///
-    /// - Returns: the major version of the programs.
-    /// - Throws: with what is wrong and what would be right.
+    /// - Returns: The major version of the Postgres binaries.
+    /// - Throws: A failure whose message describes the problem and its remedy.
     @discardableResult
     public func preflight() throws(Failure) -> Int {
         guard OwnUser.uid != 0 else {
@@ -17,7 +18,8 @@ extension PostgresInstance {
         let major = try checkVersion()
         do {
             try checkDataDirectoryPath()
-            // With damaged data the agent starts: it votes, and `matriarch reinit` needs it.
+            // Damaged data must not prevent the agent from starting. The agent still votes in elections, and
+            // `matriarch reinit` needs a running agent.
             try DataDirectory.isAbsent(self) ? checkParent() : DataDirectory.checkKind(self)
             try checkWALDirectory()
             return major
@@ -26,7 +28,7 @@ extension PostgresInstance {
         }
     }
 
-    /// - Returns: the major version of the programs, if it can be used.
+    /// Returns the major version of the Postgres binaries, and throws if that version is not supported.
     @discardableResult
     public func checkVersion() throws(Failure) -> Int {
         let major = Int(try requiring { try DataDirectory.binaryVersion(self) }) ?? 0
@@ -39,16 +41,20 @@ extension PostgresInstance {
                 + (isNewer ? ". To try this version anyway, set allow_newer_postgres = on" : ""))
     }
 
-    /// Refuses releases in which a commit may not wait for standbys though the settings say so: a session
-    /// that commits before the checkpointer has begun its work goes alone.
+    /// Throws if the installed Postgres minor release has a known bug in synchronous replication. In those
+    /// releases, a commit just after startup does not wait for standbys if the checkpointer has not begun its
+    /// work yet.
     ///
-    /// - Throws: with the release that would do.
+    /// - Throws: A failure whose message names the first release with the fix.
     public func checkWaitingCommits() throws(Failure) {
         let text = try requiring { try run("postgres", ["--version"], timeout: .seconds(10)) }
         if let refusal = Self.refusal(toRelease: text) { throw refusal }
     }
 
-    /// - Parameter text: what `postgres --version` says.
+    /// Returns a failure if the given Postgres release can acknowledge commits without waiting for
+    /// synchronous standbys, and nil otherwise.
+    ///
+    /// - Parameter text: The output of `postgres --version`.
     package static func refusal(toRelease text: String) -> Failure? {
         guard let match = text.firstMatch(of: #/\(PostgreSQL\) (\d+)\.(\d+)/#),
             let major = Int(match.1), let minor = Int(match.2),
@@ -61,7 +67,8 @@ extension PostgresInstance {
         )
     }
 
-    /// Makes the checks that do not need to run as Postgres's user.
+    /// Checks that the required Postgres binaries exist. This check does not have to run as Postgres's system
+    /// user.
     public func checkPrograms() throws(Failure) {
         for name in ["postgres", "initdb", "pg_basebackup", "pg_controldata"]
         where !Files.exists(program(name)) {
@@ -71,29 +78,31 @@ extension PostgresInstance {
         }
     }
 
-    /// Refuses a data directory path that a clone could not be moved to. Existing data is accepted there,
-    /// because it works until it has to be cloned anew.
+    /// Throws if a clone could not be renamed to the data directory's path, because the path is a mount
+    /// point. A directory that already has data is accepted, because it works until the member has to be
+    /// cloned again.
     public func checkDataDirectoryPath() throws(Failure) {
         guard DataDirectory.isAbsent(self) else { return }
         try requiring { try DataDirectory.checkReplaceable(self) }
     }
 
-    /// Refuses a `wal_directory` that can't be used, as far as this user can tell.
+    /// Throws if the configured `wal_directory` is unusable, as far as the current system user can determine.
     public func checkWALDirectory() throws(Failure) {
         try requiring { try WALStorage(instance: self).check() }
     }
 
-    /// Puts pg_wal back where a crash took it away in the middle of a move to `wal_directory`.
+    /// Restores pg_wal if it is missing because a crash interrupted its move to `wal_directory`.
     public func finishMovingWAL() throws(Failure) {
         try requiring { try WALStorage(instance: self).finishSwitch() }
     }
 
-    /// Runs a step whose error keeps the agent from starting.
+    /// Runs `step`, and converts any error into a `Failure`, which prevents the agent from starting.
     private func requiring<Value>(_ step: () throws -> Value) throws(Failure) -> Value {
         do { return try step() } catch { throw Failure("\(error)") }
     }
 
-    /// A clone is built beside the data directory and then renamed to it.
+    /// Checks that the agent can create directories in the parent of the data directory. This is needed
+    /// because a clone is built next to the data directory and then renamed.
     private func checkParent() throws(Failure) {
         var parent = Files.directory(of: dataDirectory)
         while access(parent, W_OK | X_OK) != 0 {

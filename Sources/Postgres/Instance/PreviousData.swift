@@ -1,15 +1,17 @@
 internal import Glibc
 internal import Platform
 
-/// The data that a clone or a major upgrade replaced. It is kept in `<data_directory>.previous` until the
-/// new data is valid; its WAL and its tablespaces stay on their disks.
+/// The old data that a clone or a major upgrade has replaced. The old data is kept in
+/// `<data_directory>.previous` until the new data is known to be valid. WAL and tablespaces that are on other
+/// disks are kept on those disks.
 struct PreviousData {
     let instance: PostgresInstance
 
-    /// The name of the directory while it is being filled.
+    /// The temporary path of the old data's directory while files are still being moved into it.
     private var partial: String { instance.previousDirectory + ".unfinished" }
 
-    /// Moves Postgres's files out of the data directory, which is marked as torn first.
+    /// Moves Postgres's files from the data directory to `<data_directory>.previous`. Before any file is
+    /// moved, `tornMarker` is created to mark the data directory as incomplete.
     func take() throws {
         try Files.makeDirectory(partial)
         if let path = WALStorage(instance: instance).present, Files.isDirectory(path) {
@@ -18,7 +20,8 @@ struct PreviousData {
             try Files.makeDirectories(kept, mode: 0o700)
             try Files.replaceLink(partial + "/pg_wal", to: kept)
         }
-        // With these files an operator can start Postgres on the old data.
+        // PG_VERSION and the configuration files are copied, so that an operator can start Postgres on the
+        // old data.
         for name in try Files.list(instance.dataDirectory)
         where name == "PG_VERSION" || name.hasSuffix(".conf") {
             let file = instance.data(name)
@@ -30,7 +33,8 @@ struct PreviousData {
         try finishTaking()
     }
 
-    /// Ends a `take` that was interrupted.
+    /// Completes the move that `take` began, also after an interruption. If `take` was interrupted before it
+    /// created `tornMarker`, no file has moved yet, and the temporary directory is removed instead.
     func finishTaking() throws {
         guard Files.exists(partial) else { return }
         guard Files.exists(instance.tornMarker) else { return try Files.removeTree(partial) }
@@ -51,14 +55,15 @@ struct PreviousData {
 
     var exists: Bool { Files.exists(instance.previousDirectory) || !keptWAL.isEmpty }
 
-    /// The major version of the old data; nil when there is none.
+    /// The Postgres major version of the old data. It is nil if there is no old data.
     var version: String? {
         (try? Files.readText(instance.previousDirectory + "/PG_VERSION", limit: 64))?.filter(\.isNumber)
     }
 
     private var keepMarker: String { instance.previousDirectory + "/matriarch.keep" }
 
-    /// The old data has something that the new data lacks, so only an operator removes it.
+    /// Whether the old data is marked to be kept, because it contains something that the new data lacks. Only
+    /// an operator may remove such data.
     var isKept: Bool { !Files.isMissing(keepMarker) }
 
     func keep(because reason: String) throws {
@@ -68,12 +73,14 @@ struct PreviousData {
             "the old data directory \(instance.previousDirectory) stays until you remove it: \(reason)")
     }
 
-    /// Frees the place of kept data, with its WAL and tablespaces, for the next data that is replaced. An
-    /// interrupted call is continued by the next.
+    /// Renames old data that is marked to be kept, including its WAL and tablespaces, so that
+    /// `<data_directory>.previous` is free for the next clone or upgrade. If the call is interrupted, the
+    /// next call continues the work.
     func setAsideIfKept() throws {
         guard isKept else { return }
         let directory = instance.previousDirectory
-        // An operator may have removed earlier data without its tablespaces, so no name is used twice.
+        // The suffix is a timestamp, so that no name is used twice. A reused name could collide, because an
+        // operator may have removed earlier data but left its tablespace directories behind.
         let suffix = ".\(Files.stamp(keepMarker)?.changed ?? 0)"
         let spaces = try Tablespace.linked(from: directory).map { "pg_tblspc/" + $0.oid }
         for link in (spaces + ["pg_wal"]).map({ "\(directory)/\($0)" }) {
@@ -89,9 +96,10 @@ struct PreviousData {
                 + "\(directory + suffix) to free the name. Remove it when you no longer need that data")
     }
 
-    /// Kept data is only set aside.
+    /// Removes the old data, including its WAL and tablespaces. Data that is marked to be kept is only
+    /// renamed.
     ///
-    /// - Parameter version: that of the data which stays.
+    /// - Parameter version: The Postgres major version of the current data, which stays.
     func remove(version: String) throws {
         try setAsideIfKept()
         if let own = self.version, own != version {

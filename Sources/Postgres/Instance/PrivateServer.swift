@@ -1,12 +1,14 @@
 internal import Glibc
 package import Platform
 
-/// A Postgres that runs outside the guard, for a trial, a restore or a conversion. No client reaches it, and
-/// it ends with the thread that started it.
+/// Runs a temporary Postgres server for a configuration test, a restore or a data conversion. Unlike the
+/// member's real server, it is not a child of the guard process. No client can reach the server, and it exits
+/// when the thread that started it exits.
 package enum PrivateServer {
     package typealias Settings = [(String, String)]
 
-    /// Its messages are read by the agent, and none goes to the server log.
+    /// Logging settings that send messages to standard error in English, where the agent parses them. Nothing
+    /// is written to the member's server log.
     package static let messages = [
         ("logging_collector", "off"), ("log_destination", "stderr"), ("log_min_messages", "warning"),
         ("log_error_verbosity", "default"), ("lc_messages", "C"),
@@ -15,17 +17,21 @@ package enum PrivateServer {
         ("recovery_target" + $0, "")
     }
 
-    /// PostgreSQL 14 empties this directory at a start, and it may be the member's.
+    /// Returns the setting that gives a temporary server its own `stats_temp_directory` on PostgreSQL 14.
+    /// That version empties the directory at startup, and the configured directory may be in use by the
+    /// member's real server.
     package static func ownStatistics(on version: PostgresVersion) -> Settings {
         version.major < 15 ? [("stats_temp_directory", "pg_stat_tmp")] : []
     }
 
-    /// It must not speak to systemd in the agent's name.
+    /// The environment for a temporary server. `NOTIFY_SOCKET` is removed, so that the server cannot send
+    /// systemd notifications on behalf of the agent's service.
     package static var environment: [String: String] {
         PostgresInstance.plainEnvironment.filter { $0.key != "NOTIFY_SOCKET" }
     }
 
-    /// Starts a postmaster. After SIGQUIT it still removes its shared memory.
+    /// Starts a postmaster, and captures up to `bytes` of its standard error. If the calling thread exits,
+    /// the postmaster gets SIGQUIT, which unlike SIGKILL still lets it remove its shared memory.
     package static func start(
         _ instance: PostgresInstance, _ arguments: [String], keeping bytes: Int = 1 << 16
     )
@@ -36,12 +42,13 @@ package enum PrivateServer {
             standardOutput: .discard, standardError: .capture(limit: bytes), deathSignal: SIGQUIT)
     }
 
-    /// Runs statements, one on a line, in single-user mode, where no password is needed.
+    /// Runs `statements`, one per line, in Postgres's single-user mode, which needs no password.
     package static func runAlone(
         _ instance: PostgresInstance, _ statements: String, _ settings: Settings,
         until deadline: Deadline = .never
     ) throws -> (isSuccess: Bool, output: String, error: String) {
-        // Without a checkpointer nobody tells a commit that it need not wait.
+        // Synchronous replication is turned off. Single-user mode has no checkpointer, which is the process
+        // that would tell a commit that it need not wait for standbys.
         let common = [
             ("synchronous_commit", "local"), ("synchronous_standby_names", ""), ("search_path", "pg_catalog"),
             ("default_transaction_read_only", "off"),

@@ -1,10 +1,12 @@
 internal import Platform
 
-/// What the operator learns of a program that has failed: its error at once, and all it said in a file.
+/// Reports the failure of a Postgres program, such as initdb, to the operator. The error message gets a short
+/// excerpt of the program's output, and a log file gets the rest.
 extension PostgresInstance {
     private static let mostLogBytes = 1 << 20
 
-    /// The last lines, after the first error line if that is further up. Secret settings are hidden.
+    /// Returns the last four lines of `text` as a single line, preceded by the first error line if that error
+    /// appears earlier. The values of secret settings are hidden.
     package static func errorLines(_ text: String) -> String {
         let lines = text.split(whereSeparator: \.isNewline)
         let first = lines.dropLast(4).first { line in
@@ -14,12 +16,14 @@ extension PostgresInstance {
             .joined(separator: " | ")
     }
 
-    /// Where the output of a program's last failure is kept; nil without a `logDirectory`.
+    /// Returns the path of the file that keeps the output of the last failed run of `program`. Returns nil if
+    /// `logDirectory` is not set.
     func logFile(of program: String) -> String? { logDirectory.map { "\($0)/\(program).log" } }
 
-    /// Keeps the end of what a program said.
+    /// Saves the output `text` of `program` in the program's log file. Only the last megabyte is kept.
     ///
-    /// - Returns: the words that name the file, to be added to the error.
+    /// - Returns: A suffix for the error message that names the log file, or that says why saving failed. It
+    ///   is empty if `logDirectory` is not set.
     package func keepLog(of program: String, _ text: String) -> String {
         guard let file = logFile(of: program) else { return "" }
         do {

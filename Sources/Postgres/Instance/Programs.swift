@@ -1,14 +1,16 @@
 internal import Platform
 package import Supervision
 
-/// The file in the state directory that names Postgres' programs after a major upgrade, so that nobody has to
-/// edit `postgres_bin_directory` (docs/internals/upgrade.md: Files of an upgrade).
+/// A file in the agent's state directory that records where the Postgres binaries are after a major upgrade,
+/// so that the operator does not have to edit `postgres_bin_directory` (docs/internals/upgrade.md: Files of
+/// an upgrade).
 ///
-/// Its first line is the directory. Its second is the setting's value at that time: once the operator changes
-/// the setting, the setting counts again.
+/// The first line is the directory of the binaries. The second line is the value that
+/// `postgres_bin_directory` had when the file was written. If the operator later changes that setting, the
+/// setting takes precedence over the file.
 public struct ProgramsFile: Hashable, Sendable {
     fileprivate let path: String
-    /// Nil while the operator has not set `postgres_bin_directory`.
+    /// The current value of `postgres_bin_directory`. It is nil if the operator has not set it.
     private let setting: String?
 
     public init(stateDirectory: String, setting: String?) {
@@ -28,9 +30,11 @@ public struct ProgramsFile: Hashable, Sendable {
 }
 
 extension PostgresInstance {
-    /// Finds another major version's programs: where the operator said, or else beside the present ones.
+    /// Returns the directory with the binaries of the major version `programs.major`. If the operator gave a
+    /// directory, only that directory is checked. Otherwise the search covers the sibling of the current bin
+    /// directory and the usual package locations.
     ///
-    /// - Parameter names: the programs that must be there.
+    /// - Parameter names: The names of the binaries that the directory must contain.
     package func find(
         _ programs: PostgresPrograms, needing names: [String] = ["postgres"],
         remedy: String =
@@ -57,19 +61,21 @@ extension PostgresInstance {
         throw refusals[0]
     }
 
-    /// The same instance with the programs of this major version.
+    /// Returns a copy of this instance that uses the binaries of the major version `programs.major`.
     package func withPrograms(_ programs: PostgresPrograms) throws -> PostgresInstance {
         var other = self
         other.binDirectory = try find(programs)
         return other
     }
 
-    /// Has the agent take these programs, whatever an earlier upgrade on this machine has recorded.
+    /// Makes the agent use the same binaries as `other` from now on, replacing whatever an earlier upgrade
+    /// recorded on this machine.
     public func keepPrograms(of other: PostgresInstance) throws {
         if binDirectory != other.binDirectory { try programsFile?.write(other.binDirectory) }
     }
 
-    /// For a node that is in no cluster: without data, an earlier cluster's upgrade says nothing about it.
+    /// Removes the `ProgramsFile` if this node has no data. The function is for a node that belongs to no
+    /// cluster, where the binaries that an earlier cluster's upgrade recorded are no longer relevant.
     public func forgetProgramsOfRemovedData() throws {
         guard let path = programsFile?.path, Files.exists(path), DataDirectory.isAbsent(self),
             !Files.exists(adoptedDirectory)
@@ -77,7 +83,9 @@ extension PostgresInstance {
         try Files.removeDurably(path)
     }
 
-    /// Gives a data directory that is absent or marked as torn another major version, and takes its programs.
+    /// Switches this member to another major version: writes `major` to PG_VERSION, and records `directory`
+    /// as the location of the binaries. The data directory must be absent, or be marked as incomplete by
+    /// `tornMarker`.
     func changeVersion(to major: Int, programs directory: String) throws {
         guard let programsFile else {
             throw PostgresError.refused(

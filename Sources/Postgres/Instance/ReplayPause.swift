@@ -1,31 +1,36 @@
 package import Platform
 internal import Synchronization
 
-/// Makes an operator's `pg_wal_replay_pause()` outlast the postmaster, which forgets it
-/// (docs/internals/rejoin.md: Paused replay).
+/// Keeps an operator's `pg_wal_replay_pause()` in effect across a restart of Postgres, which would otherwise
+/// forget the pause (docs/internals/rejoin.md: Paused replay).
 ///
-/// The marker names the postmaster that was seen paused. It is a symbolic link, which a full disk has room
-/// for.
+/// The pause is recorded in a marker that identifies the postmaster that was seen paused. The marker is a
+/// symbolic link, because a link can be created even on a full disk.
 package struct ReplayPause {
     let instance: PostgresInstance
 
     package init(instance: PostgresInstance) { self.instance = instance }
 
-    /// Several threads query Postgres, and each may find the same change.
+    /// The lock that serializes changes to the marker. Several threads query Postgres, and they may all
+    /// detect the same pause or resume at the same time.
     private static let changing = Mutex(())
 
     var isMarked: Bool { Files.exists(instance.pauseMarker) }
 
-    /// Postgres can't start paused. The longest delay stops replay before the next commit instead.
+    /// The extra settings for starting Postgres while a pause is recorded. Postgres cannot start with replay
+    /// paused, so the maximum `recovery_min_apply_delay` is used to stop replay before the next commit.
     var startSettings: [(String, String)] { isMarked ? [("recovery_min_apply_delay", "\(Int32.max)")] : [] }
 
     package func forget() throws(SystemError) {
         if isMarked { try Files.removeDurably(instance.pauseMarker) }
     }
 
-    /// Marks a pause, pauses a postmaster that was started during one, and notices the operator's resume.
+    /// Brings the marker and the server's pause state into agreement. A new pause is recorded in the marker.
+    /// A postmaster that started during a recorded pause is paused again. If the operator has resumed replay,
+    /// the marker is removed.
     ///
-    /// - Parameter seemsPaused: what a query has found a moment ago.
+    /// - Parameter seemsPaused: Whether a recent query found replay paused. The state is queried again before
+    ///   anything is changed.
     func follow(_ postmaster: Postmaster, seemsPaused: Bool, _ session: Connection, until deadline: Deadline)
         throws
     {

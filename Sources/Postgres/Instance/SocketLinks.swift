@@ -1,9 +1,11 @@
 public import Platform
 
-/// Symbolic links that lead from where libpq looks for a local server to Postgres' own socket, so that `psql`
-/// and jobs without a host work as on a plain server, also with `peer`.
+/// Maintains symbolic links from libpq's default socket directory to Postgres's actual Unix socket. With
+/// these links, `psql` and scripts that specify no host work as on a plain Postgres installation, including
+/// with `peer` authentication.
 ///
-/// They outlive the agent. A server that starts on such a port replaces the link with its socket.
+/// The links remain after the agent exits. If another server later starts on a linked port, that server
+/// replaces the link with its own socket.
 public struct SocketLinks {
     public static let usualDirectory = "/var/run/postgresql"
 
@@ -14,7 +16,8 @@ public struct SocketLinks {
         (self.instance, self.directory) = (instance, directory)
     }
 
-    /// Links each of these ports that no other server has there, and removes the links of other ports.
+    /// Creates a link for each of `ports`, unless another server is listening on that port's socket. Also
+    /// removes this instance's links for all other ports.
     public func keep(ports: [Int]) throws(SystemError) {
         guard Files.isDirectory(directory) else { return }
         let prefix = "/.s.PGSQL."

@@ -1,12 +1,13 @@
 internal import Glibc
 internal import Platform
 
-/// A tablespace outside the data directory (docs/internals/rejoin.md: Tablespaces).
+/// A tablespace that is located outside the data directory (docs/internals/rejoin.md: Tablespaces).
 ///
-/// A clone is built in a directory of ours inside the tablespace and then swapped with what Postgres had
-/// there. So it needs no rights on the parent directory and no room on another disk.
+/// When the member is cloned, the new copy of the tablespace is built in a staging directory inside the
+/// tablespace's directory, and is then swapped with the old contents. A clone therefore needs no permissions
+/// on the parent directory, and no space on another disk.
 package struct Tablespace: Hashable {
-    /// The name of its link in pg_tblspc.
+    /// The tablespace's OID, which is also the name of its symbolic link in pg_tblspc.
     let oid: String
     package let path: String
 
@@ -15,21 +16,24 @@ package struct Tablespace: Hashable {
 
     /// The directory in which a clone of the tablespace is built.
     var staging: String { path + "/" + Self.stagingName }
-    /// The directory that keeps the tablespace's old content.
+    /// The directory that keeps the tablespace's old contents after a clone has replaced them.
     var previous: String { path + "/" + Self.previousName }
-    /// Where its content lies while pg_rewind works on it.
+    /// The directory that holds the tablespace's contents while pg_rewind runs.
     var rewinding: String { path + "/" + RewindTarget.name }
 
-    /// Whether a clone of the tablespace takes room on the disk of `directory`.
+    /// Whether the tablespace is on the same file system as `directory`, so that a clone of the tablespace
+    /// would use space on that file system.
     func sharesDisk(with directory: String) -> Bool {
         var (own, other) = (stat(), stat())
         var target = path
-        // pg_basebackup creates the directories that are missing.
+        // The tablespace's directory may not exist until pg_basebackup creates it, so the nearest existing
+        // ancestor is examined.
         while stat(target, &own) != 0, target != "/" { target = Files.directory(of: target) }
         return stat(directory, &other) == 0 && own.st_dev == other.st_dev
     }
 
-    /// The tablespaces that a data directory links to. A tablespace inside the data directory has no link.
+    /// Returns the tablespaces that are linked from pg_tblspc in the data directory `directory`. In-place
+    /// tablespaces are not included, because they have no symbolic link.
     package static func linked(from directory: String) throws -> [Tablespace] {
         let links = directory + "/pg_tblspc"
         return try Files.listIfPresent(links).compactMap { oid in
@@ -45,17 +49,19 @@ package struct Tablespace: Hashable {
         }
     }
 
-    /// What Postgres of this version keeps below `directory`; other versions may have theirs beside it.
+    /// Returns the names of the entries in `directory` that belong to the Postgres major version `version`.
+    /// Other major versions may have their own subdirectories in the same tablespace.
     static func contents(_ directory: String, version: String) throws -> [String] {
         try Files.listIfPresent(directory).filter { $0.hasPrefix("PG_\(version)_") }
     }
 
-    /// Removes what Postgres of this version keeps in the tablespace.
+    /// Removes the data that the Postgres major version `version` has in this tablespace.
     package func remove(_ version: String) throws {
         for name in try Self.contents(path, version: version) { try Files.removeTree("\(path)/\(name)") }
     }
 
-    /// The argument that makes pg_basebackup write the tablespace to the staging directory.
+    /// The value of pg_basebackup's `--tablespace-mapping` option that redirects this tablespace to the
+    /// staging directory.
     var mapping: String {
         func escaped(_ path: String) -> String {
             path.split(separator: "=", omittingEmptySubsequences: false).joined(separator: "\\=")
@@ -67,7 +73,8 @@ package struct Tablespace: Hashable {
         try Files.replaceLink("\(directory)/pg_tblspc/\(oid)", to: target)
     }
 
-    /// Moves what Postgres of this version keeps in one directory to another, durably.
+    /// Durably moves the tablespace data of the Postgres major version `version` from the directory `old` to
+    /// the directory `new`.
     static func moveContents(of old: String, to new: String, version: String) throws {
         for name in try contents(old, version: version) {
             try PostgresFiles.moveEntry(name, "\(old)/\(name)", to: "\(new)/\(name)")
@@ -75,9 +82,11 @@ package struct Tablespace: Hashable {
         try Files.syncDirectory(new)
     }
 
-    /// Replaces the tablespace's content by the clone's. The old content is kept unless it is of no use.
+    /// Replaces the tablespace's contents with the clone in `staging`. If `keepsOld` is true, the old
+    /// contents are moved to `previous`, unless that directory already exists.
     ///
-    /// If this is interrupted, the state file still says "cloning" and the whole clone is repeated.
+    /// If this function is interrupted, the agent's state file still says "cloning", so the whole clone is
+    /// repeated.
     func install(version: String, keepsOld: Bool) throws {
         for name in try Self.contents(staging, version: version) {
             let target = "\(path)/\(name)"
@@ -86,7 +95,9 @@ package struct Tablespace: Hashable {
                     try Files.makeDirectory(previous)
                     try Files.renameDurably(target, to: "\(previous)/\(name)")
                 } else {
-                    // This is an unproven clone. The content that is worth keeping is kept already.
+                    // These contents are not worth keeping. Either the caller does not want them, or they
+                    // come from an earlier clone that was never validated, and the original contents are
+                    // already in `previous`.
                     try Files.removeTree(target)
                 }
             }
@@ -95,13 +106,15 @@ package struct Tablespace: Hashable {
         try Files.removeTree(staging)
     }
 
-    /// Removes what a data directory that goes away had in tablespaces: what was kept aside for it, and what
-    /// the one that stays does not use.
+    /// Cleans up the tablespaces of the data directory `directory`, which is about to be removed. The
+    /// function removes the old contents that were kept in each tablespace, and the data in tablespaces that
+    /// the remaining data directory, `staying`, does not use.
     static func discard(of directory: String, staying: String?, version: String) throws {
         let used = try staying.map(linked) ?? []
         for space in try linked(from: directory) {
             try Files.removeTree(space.previous)
-            // Two links may name one directory in two ways, and one that leads nowhere now may do so too.
+            // Data is removed only if it is certainly unused. Two links may reach the same directory by
+            // different paths, and a link that is currently dangling might also refer to that directory.
             let mayBeUsed = used.contains { Files.isSame($0.path, space.path) || !Files.isDirectory($0.path) }
             if !mayBeUsed { try space.remove(version) }
         }

@@ -1,25 +1,29 @@
 internal import Glibc
 internal import Platform
 
-/// A postmaster of this member's own `postgres` that has no data, so that Postgres itself judges files before
-/// they come into force (docs/internals/postgres.md: Trial servers).
+/// A temporary postmaster without data, which lets this member's own `postgres` binary validate configuration
+/// files before they take effect (docs/internals/postgres.md: Trial servers).
 ///
-/// Its directory has a copy of pg_control. The postmaster does all that it does at a start, and its startup
-/// process then waits for ever. That works whether or not the member's Postgres runs.
+/// The trial server runs in a temporary directory with a copy of pg_control. The postmaster performs all of
+/// its normal startup work, but its startup process then blocks forever. A trial works whether or not the
+/// member's real Postgres is running.
 package struct TrialServer {
     let instance: PostgresInstance
-    /// For all starts together. Postgres looks up the names of RADIUS servers when it loads the rules.
+    /// The deadline for all starts of this trial server together. A start can block, for example because
+    /// Postgres resolves the names of RADIUS servers when it loads pg_hba.conf.
     let deadline: Deadline
 
-    /// What a trial server has written, and how it ended if it did not come up.
+    /// The result of one start of a trial server: its log output, and its exit status if it failed to start.
     struct Run {
         let serverLog: String
         let failure: ChildProcess.Exit?
     }
 
-    /// Each message begins with the kind of its process and its SQLSTATE, and none goes to the server log.
+    /// The logging settings of a trial server. Each message begins with the process type and the SQLSTATE,
+    /// and no message is written to the member's server log.
     static let logging = PrivateServer.messages + [("log_line_prefix", "%b %e ")]
-    /// The trial server takes little memory, and starts no worker of an extension.
+    /// The settings that make a trial server use little memory, and prevent extensions from starting
+    /// background workers.
     static let smallness = [
         ("shared_buffers", "1MB"), ("wal_buffers", "64kB"), ("huge_pages", "off"),
         ("min_dynamic_shared_memory", "0"), ("max_worker_processes", "0"),
@@ -35,7 +39,8 @@ package struct TrialServer {
         (self.instance, deadline) = (instance, Deadline.after(time))
     }
 
-    /// Makes the directory of a trial server, and removes it afterwards.
+    /// Creates a temporary data directory for a trial server, runs `body` with its path, and then removes the
+    /// directory.
     func inDirectory<Result>(_ body: (String) throws -> Result) throws -> Result {
         var template = Array(
             (instance.runtimeDirectory + "/trial." + String(repeating: "X", count: 6)).utf8CString)
@@ -56,14 +61,17 @@ package struct TrialServer {
         for name in ["PG_VERSION", "global/pg_control"] {
             try Files.overwrite("\(directory)/\(name)", try steadyBytes(of: instance.data(name)))
         }
-        // The startup process opens this file before it looks for WAL, and nobody ever writes to it.
+        // backup_label is a FIFO that is never written to. The startup process opens this file before it
+        // reads any WAL, and so blocks forever.
         let label = directory + "/backup_label"
         try system("mkfifo", label) { mkfifo(label, 0o600) }
         return try body(directory)
     }
 
-    /// A postmaster that was killed leaves its lock file, its startup process and its System V segment. Only
-    /// a start in the same directory would take that segment away, and the kernel has 4096 of them.
+    /// Removes a trial server's directory. If the postmaster was killed, it has left its lock file, its
+    /// startup process and its System V shared memory segment behind, so these are removed too. The segment
+    /// would otherwise leak, because only a new start in the same directory frees it, and the kernel allows
+    /// only 4096 segments.
     private func remove(_ directory: String) throws {
         if let lock = PostmasterFile(in: directory) {
             if let segment = lock.sharedMemoryID, shmctl(segment, IPC_RMID, nil) != 0, errno != EINVAL {
@@ -74,7 +82,8 @@ package struct TrialServer {
         try Files.removeTree(directory)
     }
 
-    /// A read of pg_control may see half of a write.
+    /// Reads the file at `path` until two consecutive reads return the same bytes. A single read of
+    /// pg_control may see a partial write by the running server.
     private func steadyBytes(of path: String) throws(SystemError) -> [UInt8] {
         var bytes = try Files.readAll(path, limit: 1 << 16)
         while true {
@@ -84,7 +93,8 @@ package struct TrialServer {
         }
     }
 
-    /// The arguments of a trial server. Of two settings of one name the later one wins.
+    /// Returns the command-line arguments for a trial server in `directory`. If a setting appears twice,
+    /// Postgres uses the later value.
     package func arguments(in directory: String, _ settings: [(String, String)]) -> [String] {
         let place = [("data_directory", directory), ("external_pid_file", directory + "/external.pid")]
         let statistics = PrivateServer.ownStatistics(on: instance.version)
@@ -92,9 +102,10 @@ package struct TrialServer {
             + ManagedSettings.asArguments(Self.logging + Self.isolation + settings + place + statistics)
     }
 
-    /// Starts a trial server and ends it again.
+    /// Starts a trial server, waits until it is up or has failed, and then stops it.
     ///
-    /// - Parameter visit: runs while the server is up. It refuses every login with `cannotConnectNow`.
+    /// - Parameter visit: A function that runs while the server is up. During that time the server refuses
+    ///   every login with the error `cannotConnectNow`.
     func run(in directory: String, _ settings: [(String, String)], visit: () -> Void = {}) throws -> Run {
         if deadline.isPast { throw PostgresError(.timedOut, "the trial server") }
         let server = try PrivateServer.start(
@@ -115,7 +126,8 @@ package struct TrialServer {
         return Run(serverLog: server.captured(.error), failure: cameUp ? nil : exit)
     }
 
-    /// The value that the member's configuration files give a setting.
+    /// Returns the value that the setting `name` has in the member's configuration, as `postgres -C` reports
+    /// it.
     func setting(_ name: String) throws -> String {
         let arguments = try ["-D", instance.dataDirectory] + ManagedSettings(instance: instance).arguments
         return try instance.run("postgres", arguments + ["-C", name], timeout: .seconds(3)).filter {

@@ -3,17 +3,24 @@ internal import Platform
 package import Supervision
 internal import Synchronization
 
-/// How this member proves itself to the source of its WAL, and verifies that source.
+/// The client side of TLS for replication. This type provides the certificates and libpq parameters with
+/// which this member authenticates to its upstream server and verifies that server.
 struct ClientTLS {
-    /// What a connection was made with. Another kind takes a new connection.
+    /// The kind of authentication that a replication connection uses. Changing the kind requires a new
+    /// connection.
     enum Kind {
         case password
-        /// The two values of `replication_certificates`.
+        /// The connection uses the certificates of the option `replication_certificates`, which is set to
+        /// `offer` or `require`.
         case offer, require
-        /// The setting `tls`.
+        /// The connection uses certificates from the agents' built-in authority, because the setting `tls` is
+        /// on.
         case agents
 
-        /// - Parameter parameters: a service file, or a connection string as the walreceiver shows it.
+        /// Infers the kind from the libpq parameters of a connection.
+        ///
+        /// - Parameter parameters: The contents of a libpq service file, or the connection string that the
+        ///   walreceiver reports.
         init(of parameters: String) {
             let words = parameters.utf8.split { $0 == UInt8(ascii: " ") || $0 == UInt8(ascii: "\n") }
             func has(_ start: String) -> Bool { words.contains { $0.starts(with: start.utf8) } }
@@ -31,7 +38,8 @@ struct ClientTLS {
         }
     }
 
-    /// Operations of two lanes install the files.
+    /// The lock that serializes writes to the certificate files, because two operations on different threads
+    /// may install them at the same time.
     private static let writing = Mutex(())
 
     private let instance: PostgresInstance
@@ -39,10 +47,11 @@ struct ClientTLS {
 
     init(_ instance: PostgresInstance) { (self.instance, files) = (instance, TLSFiles(instance)) }
 
-    /// The connection parameters for libpq.
+    /// Returns libpq's TLS parameters for a connection to another member.
     ///
-    /// A source with an operator's certificate is verified by SCRAM: it proves that it knows the role's
-    /// password, and channel binding ties that proof to the certificate.
+    /// If that member presents an operator's certificate, the built-in authority cannot verify it, so SCRAM
+    /// does instead. The server proves that it knows the role's password, and channel binding ties that proof
+    /// to the server's certificate.
     func parameters(_ tls: Upstream.TLS?) -> [String: String] {
         guard let tls else { return instance.replicationTLS?.parameters ?? [:] }
         let own = ["sslcert": files.client, "sslkey": files.client, "sslcrl": files.absent]
@@ -53,7 +62,9 @@ struct ClientTLS {
         return own.merging(verifying) { $1 }
     }
 
-    /// The source of a standby cluster gets only the files that `standby_source` names, whatever HOME is.
+    /// Returns libpq's TLS parameters for `upstream`, which is either another member or the external source
+    /// server of a standby cluster. A connection to an external source uses only the certificate files that
+    /// the setting `standby_source` names, and never libpq's default files in the home directory.
     func parameters(for upstream: Upstream) -> [String: String] {
         guard let given = upstream.foreignParameters else { return parameters(upstream.tls) }
         let unnamed = ["sslcert", "sslkey", "sslrootcert", "sslcrl"].map { ($0, files.absent) }
@@ -67,11 +78,13 @@ struct ClientTLS {
         }
     }
 
-    /// Issues nothing when the files are right. Open connections are not affected.
+    /// Writes the client certificate for `role` and the root certificates that verify other members. Nothing
+    /// is issued if the files are already up to date. Open connections are not affected.
     func install(_ keys: ClusterKeys, role: String) throws {
         let authority = ClusterAuthority(keys)
         let digest = authority.digest(of: [role, "\(keys.isFormerValid)"])
-        // Until TLS is required, a source may present the certificate of `replication_certificates`.
+        // The authorities of the option `replication_certificates` are trusted too. Until the setting `tls`
+        // reaches the stage `required`, an upstream server may still present a certificate from them.
         let others = try instance.replicationTLS.map { try OperatorTLS.text(of: $0.authoritiesFile) } ?? ""
         try Self.writing.withLock { _ in
             let (client, roots) = (TLSFiles.Bundle(files.client), TLSFiles.Bundle(files.roots))

@@ -3,31 +3,36 @@ internal import Glibc
 internal import Issuing
 package import Platform
 
-/// What the operator has set of TLS, in postgresql.conf, by `config set` or by ALTER SYSTEM, and whether
-/// Postgres could use it.
+/// The Postgres TLS settings that the operator has made in postgresql.conf, with `matriarch config set`, or
+/// with ALTER SYSTEM. This type also checks whether Postgres could use the files that the settings name.
 package struct OperatorTLS {
 
+    /// The paths of a certificate file and of its private key file.
     struct Pair: Equatable {
         let certificate: String
         let key: String
     }
 
-    /// The settings whose value in postgresql.auto.conf the agent may replace. It keeps the operator's in
-    /// `matriarch.NAME`.
+    /// The settings whose value in postgresql.auto.conf the agent may replace. The agent then saves the
+    /// operator's value in the same file, under the name `matriarch.NAME`.
     package static let replaceable = ["ssl_cert_file", "ssl_key_file", "ssl_ca_file"]
 
     private let instance: PostgresInstance
     private let values: [String: String]
-    /// What postgresql.auto.conf holds, also the agent's values.
+    /// All settings in postgresql.auto.conf, including values that the agent has written.
     let automatic: [String: String]
-    /// What the operator has set by ALTER SYSTEM.
+    /// The settings that the operator has made with ALTER SYSTEM. Where the agent has replaced a value, this
+    /// dictionary has the operator's original value.
     package let altered: [String: String]
 
-    /// - Parameter shared: the cluster's settings; nil for those that are on disk.
+    /// Reads the operator's settings from the configuration files of `instance`.
+    ///
+    /// - Parameter shared: The cluster-wide settings to assume. If it is nil, they are read from disk.
     package init(_ instance: PostgresInstance, shared: [String: String]? = nil) {
         self.instance = instance
         var values = SettingLine.operatorValues(in: instance.data("postgresql.conf"))
-        // Debian's package sets its placeholder certificate, which no client can verify.
+        // Debian's package configures a self-signed "snakeoil" certificate, which no client can verify. That
+        // placeholder does not count as the operator's certificate.
         if values["ssl_cert_file"]?.contains("ssl-cert-snakeoil") == true {
             (values["ssl_cert_file"], values["ssl_key_file"], isPlaceholder) = (nil, nil, true)
         } else {
@@ -48,7 +53,8 @@ package struct OperatorTLS {
 
     private let isPlaceholder: Bool
 
-    /// Postgres takes any prefix of its words.
+    /// Whether Postgres would read `value` as the Boolean true. Postgres accepts any prefix of "true" and
+    /// "yes".
     package static func isTrue(_ value: String?) -> Bool {
         guard let word = value?.lowercased(), !word.isEmpty else { return false }
         return word == "on" || word == "1" || "true".hasPrefix(word) || "yes".hasPrefix(word)
@@ -56,10 +62,12 @@ package struct OperatorTLS {
 
     var isOn: Bool { Self.isTrue(values["ssl"]) }
 
-    /// Without the agents' certificate Postgres presents Debian's.
+    /// Whether the only configured certificate is Debian's snakeoil placeholder. Postgres presents that
+    /// certificate unless the agent supplies its built-in certificate.
     var hasOnlyPlaceholder: Bool { isPlaceholder && values["ssl_cert_file"] == nil }
 
-    /// The operator means clients to see a certificate of their own.
+    /// Whether the operator has configured their own server certificate, either with `ssl_cert_file` or by
+    /// turning on `ssl` with a server.crt in the data directory.
     var namesCertificate: Bool {
         path("ssl_cert_file") != nil || isOn && !isPlaceholder && Files.exists(instance.data("server.crt"))
     }
@@ -73,9 +81,11 @@ package struct OperatorTLS {
 
     func key() throws(Failure) -> String { try read("ssl_key_file", keyFile) }
 
-    /// The certificate and key that Postgres would load by these settings.
+    /// Returns the paths of the certificate and key that Postgres would load with these settings, and throws
+    /// if the files are unusable.
     ///
-    /// - Parameter isNew: the operator is about to put them into use, so the dates count too.
+    /// - Parameter isNew: Whether the operator is about to put the files into use. If so, a certificate that
+    ///   is expired or not yet valid is an error too.
     func pair(isNew: Bool = false) throws(Failure) -> Pair {
         let pair = Pair(certificate: path("ssl_cert_file") ?? instance.data("server.crt"), key: keyFile)
         let (certificate, key) = ("ssl_cert_file '\(pair.certificate)'", "ssl_key_file '\(pair.key)'")
@@ -105,10 +115,12 @@ package struct OperatorTLS {
             && (try? read("ssl_key_file", keyFile))?.contains("ENCRYPTED") == true
     }
 
-    /// Postgres keeps its TLS files at a reload when it can't unlock the key then.
+    /// Whether Postgres is unable to load new TLS files at a reload. That is the case if the key is encrypted
+    /// and `ssl_passphrase_command_supports_reload` is off.
     var preventsReload: Bool { isKeyLocked && !Self.isTrue(values["ssl_passphrase_command_supports_reload"]) }
 
-    /// The text of `ssl_ca_file`; empty without one. The revocation list is checked too.
+    /// Returns the contents of `ssl_ca_file`, or an empty string if that setting is not set. Throws if
+    /// `ssl_ca_file` or `ssl_crl_file` is unusable.
     func authorities() throws(Failure) -> String {
         if let path = path("ssl_crl_file"),
             CertificateCheck.contents(of: try read("ssl_crl_file", path))?.revocationLists ?? 0 == 0
@@ -123,14 +135,15 @@ package struct OperatorTLS {
         return text
     }
 
-    /// Postgres silently takes its own parameters when it can't open that file.
+    /// Throws if `ssl_dh_params_file` is set but cannot be read. Postgres would not report that error, and
+    /// would silently use its built-in parameters.
     func checkParametersFile() throws(Failure) {
         if let path = path("ssl_dh_params_file") { _ = try read("ssl_dh_params_file", path) }
     }
 
     private func read(_ name: String, _ path: String) throws(Failure) -> String {
         var status = stat()
-        // Opening a FIFO would never end.
+        // Only regular files are accepted, because opening a FIFO would block forever.
         if path.contains(where: \.isNewline) || stat(path, &status) == 0 && status.st_mode & S_IFMT != S_IFREG
         {
             throw Failure("\(name) '\(path)' must be a regular file, with no line break in its name")
@@ -141,7 +154,8 @@ package struct OperatorTLS {
         }
     }
 
-    /// A PEM file in the form in which it can follow another.
+    /// Reads a PEM file, removes any byte order mark and appends a newline, so that the text can be
+    /// concatenated with other PEM text.
     package static func text(of path: String) throws(SystemError) -> String {
         String(decoding: try Files.readAll(path, limit: 1 << 20).withoutByteOrderMark, as: UTF8.self) + "\n"
     }

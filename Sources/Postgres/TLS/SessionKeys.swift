@@ -2,18 +2,24 @@ internal import Issuing
 internal import Platform
 public import Supervision
 
-/// What the proxy needs to terminate TLS: the private keys that a primary may have, this node's certificate,
-/// and the clients whose TLS must pass through (docs/internals/proxy.md: Terminating TLS).
+/// Writes the file that the proxy needs in order to terminate TLS (docs/internals/proxy.md: Terminating TLS).
+/// The file has the private keys that a primary may use, this node's certificate, and the client networks
+/// whose TLS connections the proxy must pass through unchanged.
 public struct SessionKeys: Sendable {
     private let instance: PostgresInstance
-    /// A change counts as soon as it is accepted, and its predecessor until the change is committed.
+    /// The newest security settings that this agent has accepted, and the newest that the cluster has
+    /// committed. Both count, because a change takes effect here as soon as it is accepted, and the previous
+    /// settings remain valid until the change is committed.
     private let securities: [Security]
     private let policies: [AccessPolicy]
     private let shared: [String: String]
-    /// This member's address if it has no data: the rules for it also apply to its local clients.
+    /// This member's address if the member runs no Postgres, and nil otherwise. On such a member, the access
+    /// rules for this address also apply to local clients.
     private let machine: String?
 
-    /// - Parameter replaced: earlier settings whose access rules a server may still have.
+    /// Collects the inputs of the file from the replicated cluster state, without reading any file.
+    ///
+    /// - Parameter replaced: Earlier security settings, whose access rules a server may still be using.
     public init(
         _ instance: PostgresInstance, document: ClusterDocument, accepted: Security?, replaced: [Security],
         member: String
@@ -28,21 +34,24 @@ public struct SessionKeys: Sendable {
         instance.runtimeDirectory + "/session-keys"
     }
 
-    /// This call reads and writes files.
+    /// Writes the proxy's file if its contents have changed. This call blocks on file I/O.
     public func write() throws {
         var text = passedNetworks.map { "pass \($0)\n" }.joined()
         let keys = securities.flatMap {
             [$0.keys.current] + $0.keys.former.prefix($0.keys.isFormerValid ? 1 : 0)
         }
         for key in Set(keys).sorted() { text += try ClusterAuthority(key: key).serverKey() }
-        // Where a key can't be read, TLS passes through. `doctor` reports a file that Postgres needs.
+        // An unreadable key is skipped, and the proxy then passes TLS through instead of terminating it. If
+        // Postgres itself needs the unreadable file, `matriarch doctor` reports the problem.
         let own = OperatorTLS(instance, shared: shared)
         if own.namesCertificate { text += (try? own.key()) ?? "" }
         text += instance.replicationTLS.flatMap { try? OperatorTLS.text(of: $0.memberFile) } ?? ""
         try Files.replaceIfDifferent(Self.path(instance), ownCertificate(own) + text)
     }
 
-    /// The proxy shows this certificate while it has no server. It must come before all others in the file.
+    /// Returns this node's server certificate in PEM form, or an empty string if there is none. The proxy
+    /// presents this certificate while it has no connection to a server. It must be the first certificate in
+    /// the proxy's file.
     private func ownCertificate(_ own: OperatorTLS) -> String {
         let files = TLSFiles(instance)
         if files.state?.isOwnCertificate == false {
@@ -63,7 +72,9 @@ public struct SessionKeys: Sendable {
         if Files.exists(path(instance)) { try Files.removeDurably(path(instance)) }
     }
 
-    /// Postgres must see the certificate of such a client itself.
+    /// The client networks for which the proxy must not terminate TLS. An access rule requires a client
+    /// certificate from these networks, and Postgres can verify that certificate only if the TLS connection
+    /// reaches Postgres itself.
     private var passedNetworks: [IPNetwork] {
         let networks = policies.flatMap { policy -> [IPNetwork] in
             guard let rules = try? HBARule.all(in: policy.rules) else { return IPNetwork.everywhere }

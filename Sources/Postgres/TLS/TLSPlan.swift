@@ -2,21 +2,29 @@ internal import Config
 internal import Platform
 public import Supervision
 
-/// What Postgres is to present and to trust at a stage, given the operator's settings. It needs no key.
+/// Decides which certificate Postgres should present and which authorities it should trust, given the
+/// operator's settings and the stage that the setting `tls` has reached. Computing the plan does not need the
+/// cluster's keys.
 package struct TLSPlan {
     package private(set) var state: TLSFiles.State
     package private(set) var settings: [String: String]
-    /// The authorities that are trusted beside the agents', in PEM form.
+    /// The certificate authorities that Postgres trusts in addition to the agents' built-in authority, in PEM
+    /// form.
     private(set) var otherAuthorities = ""
-    /// Changes to postgresql.auto.conf, which wins over every file; a nil value is a reset.
+    /// The changes to make in postgresql.auto.conf, which overrides all other configuration files. A nil
+    /// value resets the setting.
     private(set) var alterations: [(name: String, value: String?)] = []
-    /// The operator's files that are not used, and what happens instead.
+    /// One message for each of the operator's TLS files that is unusable. Each message also says what happens
+    /// instead.
     package private(set) var failures: [String] = []
 
     private let files: TLSFiles
 
-    /// - Parameter isRunning: Postgres keeps an operator's certificate that it has loaded, even if the files
-    ///   are of no use now. A start would fail with them, so it gets the agents'.
+    /// Computes the plan for `stage` from the operator's settings `own`.
+    ///
+    /// - Parameter isRunning: Whether Postgres is running. A running Postgres keeps an operator's certificate
+    ///   that it has already loaded, even if the files have since become unusable. A start would fail with
+    ///   such files, so a stopped Postgres gets the built-in certificate instead.
     package init(_ stage: TLSStage, _ own: OperatorTLS, _ instance: PostgresInstance, isRunning: Bool) throws
     {
         files = TLSFiles(instance)
@@ -25,7 +33,9 @@ package struct TLSPlan {
         if let former = instance.replicationTLS(at: stage) {
             settings.merge(former.settings) { ours, _ in ours }
             otherAuthorities = try OperatorTLS.text(of: former.authoritiesFile)
-            // Beside a member that only offers its certificate, another may lack that authority.
+            // If `replication_certificates` is only `offer` here, another member may lack the authority of
+            // this certificate. Standbys must then treat it like an operator's certificate, which they cannot
+            // verify.
             state.isOwnCertificate = !former.isRequired
             return
         }
@@ -58,8 +68,9 @@ package struct TLSPlan {
         }
     }
 
-    /// Replaces these of the operator's values, and puts the others back. In this order no value is lost
-    /// when the agent ends between two changes.
+    /// Returns the changes to postgresql.auto.conf that replace the operator's ALTER SYSTEM values with those
+    /// in `wanted`, and restore the operator's values for all other replaceable settings. The changes are
+    /// ordered so that the operator's value is not lost if the agent exits between two of them.
     static func alterations(_ own: OperatorTLS, replacing wanted: [String: String]) -> [(
         name: String, value: String?
     )] {
@@ -77,7 +88,7 @@ package struct TLSPlan {
         state.line + settings.map { "\($0) = \($1.asSettingValue)\n" }.sorted().joined()
     }
 
-    /// Whether the files are as planned, as far as that can be told without the keys.
+    /// Whether the files on disk match this plan, as far as that can be checked without the cluster's keys.
     var isInstalled: Bool {
         alterations.isEmpty && (try? Files.readText(files.settings)) == settingsText
             && TLSFiles.Bundle(files.trusted).ends(with: otherAuthorities) && Files.exists(files.server)
@@ -85,7 +96,8 @@ package struct TLSPlan {
 }
 
 extension PostgresInstance {
-    /// The operator's TLS files that Postgres does not use. This call reads files.
+    /// Warnings for `matriarch doctor` about the operator's TLS files that Postgres cannot use. Reading this
+    /// property blocks on file I/O.
     public var tlsFindings: [Finding] {
         guard let stage = TLSFiles(self).state?.stage else { return [] }
         let remedy = "repair the TLS file or its setting, then run: select pg_reload_conf()"

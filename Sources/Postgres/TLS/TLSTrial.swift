@@ -1,14 +1,16 @@
 internal import Platform
 internal import Supervision
 
-/// Tests whether TLS would still work on this member after a `config set`.
+/// Checks whether TLS would still work on this member after a change by `matriarch config set`.
 public struct TLSTrial: Hashable, Codable, Sendable {
-    /// The new value of the setting `tls`; nil when it stays.
+    /// The new value of Matriarch's setting `tls`. It is nil if that setting does not change.
     var wanted: Bool?
-    /// The cluster's access rules have `hostssl` lines.
+    /// Whether the cluster's access rules have `hostssl` lines, which need TLS.
     var isNeededByRules: Bool
 
-    /// - Parameter rules: the cluster's, in the syntax of pg_hba.conf.
+    /// Describes the change to check.
+    ///
+    /// - Parameter rules: The cluster's access rules in pg_hba.conf syntax, or nil if none are set.
     public init(wanted: Bool? = nil, rules: String? = nil) {
         self.wanted = wanted
         isNeededByRules = (rules ?? "").split(whereSeparator: \.isNewline).contains { line in
@@ -18,7 +20,8 @@ public struct TLSTrial: Hashable, Codable, Sendable {
 
     func refusal(to settings: [PostgresSetting], reset: [String], at instance: PostgresInstance) -> String? {
         let touched = (settings.map(\.name) + reset).filter { $0.hasPrefix("ssl") }
-        // During a clone there are no files to go by.
+        // The check is skipped if the change does not affect TLS. It is also skipped while the member is
+        // being cloned, because there are then no configuration files to check.
         guard wanted != nil || !touched.isEmpty, Files.exists(instance.data("postgresql.conf")) else {
             return nil
         }

@@ -4,12 +4,16 @@ internal import Issuing
 internal import Platform
 internal import Supervision
 
-/// A TLS handshake with a trial server, as a standby makes it. Postgres loads many settings with which no
-/// handshake succeeds: ciphers that don't fit the key, an old protocol, a curve that clients don't offer.
+/// Tests new TLS settings by connecting to a trial server (a temporary Postgres without data) as a standby
+/// would. A successful start is not enough, because Postgres accepts many settings with which every handshake
+/// fails. Examples are ciphers that do not fit the key, an outdated protocol version, and a curve that
+/// clients do not offer.
 struct TrialHandshake {
-    /// Postgres offers TLS over TCP only.
+    /// A free TCP port for the trial server to listen on. The test needs a port because Postgres offers TLS
+    /// only over TCP.
     let port: UInt16
-    /// The certificate that the trial server presents, where the files don't name it yet.
+    /// Extra configuration lines that turn on TLS and give the trial server a certificate. The array is empty
+    /// if the member's own configuration files already determine the certificate.
     private(set) var lines: [SettingLine] = []
     private let instance: PostgresInstance
 
@@ -17,8 +21,8 @@ struct TrialHandshake {
 
     var settings: [(String, String)] { [("listen_addresses", Self.host), ("port", String(port))] }
 
-    /// Nil for a change that does not concern TLS. The settings are tried also while TLS is off, since they
-    /// would break it later.
+    /// Prepares the test, or returns nil if `change` does not affect TLS. The `ssl…` settings are tested even
+    /// while TLS is off, because bad values would break TLS when it is turned on later.
     init?(for change: DryStart.Change, at instance: PostgresInstance, in directory: String) throws {
         guard change.tls == true || change.names.contains(where: { $0.hasPrefix("ssl") }),
             let address = SocketAddress(host: Self.host, port: 0)
@@ -35,7 +39,8 @@ struct TrialHandshake {
         let own = OperatorTLS(instance, shared: kept.merging(change.set.map { ($0.name, $0.value) }) { $1 })
         let isOn = change.tls ?? (stage != nil)
         guard instance.replicationTLS(at: stage ?? .off) == nil, isOn || !own.isOn else { return }
-        // As in `TLSPlan`, a certificate of the agents stands in for one that is of no use.
+        // As in `TLSPlan`, a certificate from the built-in authority is used if the operator's certificate is
+        // missing or unusable.
         let standIn = directory + "/server.pem"
         let end = TLSFiles.period * TLSFiles.renewal + TLSFiles.lifetime
         try Files.replace(
@@ -48,7 +53,9 @@ struct TrialHandshake {
         if stage != nil { lines.append(SettingLine("ssl_ca_file", TLSFiles(instance).trusted)) }
     }
 
-    /// Nil when the server refused the login only after the handshake.
+    /// Connects to the trial server with TLS, and returns the error if the handshake fails. A trial server
+    /// refuses every login with `cannotConnectNow`, so that error means that the handshake succeeded, and the
+    /// result is nil.
     func refusal(until deadline: Deadline) -> PostgresError? {
         let files = TLSFiles(instance)
         let own = instance.replicationTLS(at: files.state?.stage ?? .off)?.memberFile
@@ -64,7 +71,9 @@ struct TrialHandshake {
         } catch { return error.state == .cannotConnectNow ? nil : error }
     }
 
-    /// The server's message where it has one, or else libpq's.
+    /// Returns a message that explains a failed handshake. The message quotes the server's log if it has the
+    /// reason, and libpq's error otherwise. A timeout is thrown instead, because it says nothing about the
+    /// settings.
     static func reason(for refusal: PostgresError, in serverLog: String) throws(PostgresError) -> String {
         if refusal.kind == .timedOut { throw refusal }
         let said = serverLog.firstMatch(of: #/could not accept SSL connection: .*/#).map { String($0.0) }
