@@ -1,3 +1,4 @@
+// Thin wrappers for Linux and glibc calls that Swift cannot make directly. CLinux.h documents the functions.
 #define _GNU_SOURCE
 #include "CLinux.h"
 

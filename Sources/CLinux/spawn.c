@@ -1,5 +1,6 @@
-// Everything between fork and exec. The forking process has other threads, so the child may only make
-// async-signal-safe calls until it execs: no malloc, no stdio, no Swift.
+// Starts child processes, and contains all code that runs between fork and exec. The parent has other
+// threads, so until exec the child may make only async-signal-safe calls. It must not use malloc, stdio or
+// Swift code.
 #define _GNU_SOURCE
 #include "CLinux.h"
 
@@ -11,7 +12,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-// What the child tells through the pipe that closes on exec: how far it came, or the pid of the detached one.
+// A message from the child to the parent, sent through a pipe that closes on exec. It holds either the step
+// that failed and its errno, or clinux_spawn_ok and the PID of the detached grandchild.
 struct report {
     int step;
     int value;
@@ -19,7 +21,8 @@ struct report {
 
 static void tell(int fd, int step, int value) {
     struct report report = {step, value};
-    // The parent reads at least this much before it goes on; nothing can be done here if it died meanwhile.
+    // The parent waits for this message, so the write fails only if the parent has died. The child can then
+    // only exit.
     if (write(fd, &report, sizeof report) != sizeof report) _exit(127);
 }
 
@@ -28,7 +31,8 @@ static void fail(int fd, enum clinux_spawn_step step) {
     _exit(127);
 }
 
-// Puts `wanted` (or /dev/null) in place of 0, 1 or 2. The sources were moved above 2 beforehand.
+// Duplicates the descriptor `wanted` onto `target`, which is 0, 1 or 2. A negative `wanted` means /dev/null.
+// The caller has already moved all source descriptors above 2, so that none of them is overwritten.
 static int place(int wanted, int target) {
     if (wanted >= 0) return dup2(wanted, target);
     int null = open("/dev/null", O_RDWR | O_CLOEXEC);
@@ -49,7 +53,8 @@ static void reset_signals(void) {
 static void become(const struct clinux_command *command, int reports, pid_t parent) {
     if (command->death_signal != 0) {
         prctl(PR_SET_PDEATHSIG, command->death_signal);
-        // A parent that died before prctl would never be noticed.
+        // If the parent died before the prctl call, the death signal will never be sent, so check for that
+        // case.
         if (getppid() != parent) fail(reports, clinux_spawn_parent_gone);
     }
     if (command->directory != NULL && chdir(command->directory) != 0) fail(reports, clinux_spawn_directory);

@@ -1,3 +1,4 @@
+// Implements the HTTP server that CMicroHTTP.h declares, on top of libmicrohttpd.
 #include "CMicroHTTP.h"
 
 #include <errno.h>
@@ -13,11 +14,13 @@
 struct cmicrohttp_server {
     struct MHD_Daemon *daemon;
     struct cmicrohttp_settings settings;
-    // The library has given the listener back, and does not close it.
+    // Whether the server has stopped accepting connections. libmicrohttpd then no longer owns the listening
+    // socket, so cmicrohttp_stop must close it.
     bool is_quiet;
 };
 
-// From the first call for a request to its end.
+// The state of one request, which exists from libmicrohttpd's first callback for the request until the
+// request is complete.
 struct exchange {
     void *ticket;
 };
@@ -33,8 +36,9 @@ static bool has_body(struct MHD_Connection *connection) {
            MHD_lookup_connection_value(connection, MHD_HEADER_KIND, MHD_HTTP_HEADER_TRANSFER_ENCODING);
 }
 
-// The library calls once after the headers and once after the body. An answer to the first call closes the
-// connection: right for a request with a body, which nobody here reads; the others may go on.
+// The request callback, which libmicrohttpd calls once after the headers and again after the body. A response
+// in the first call closes the connection. That is intended for a request with a body, because this server
+// never reads bodies. Other requests are answered in the second call, so that the connection can be reused.
 static enum MHD_Result handle(
     void *context, struct MHD_Connection *connection, const char *path, const char *method,
     const char *version, const char *upload, size_t *upload_size, void **state) {
@@ -69,7 +73,8 @@ static void complain(void *context, const char *format, va_list arguments) {
     server->settings.complain(server->settings.context, text);
 }
 
-// "%00" must not end a path or a value early: what comes after it would not be looked at.
+// Decodes the percent escapes in a path or query value, and replaces each zero byte with the byte 1.
+// Otherwise "%00" would terminate the C string early, and the rest of the text would be ignored.
 static size_t unescape(void *context, struct MHD_Connection *connection, char *text) {
     (void)context, (void)connection;
     size_t length = MHD_http_unescape(text);
@@ -83,13 +88,14 @@ struct cmicrohttp_server *cmicrohttp_start(const struct cmicrohttp_settings *set
     struct cmicrohttp_server *server = calloc(1, sizeof *server);
     if (!server) return NULL;
     server->settings = *settings;
-    // A check costs by its packets and system calls. So its request is acknowledged along with the answer, and
-    // read without asking first (turbo). Where the kernel refuses, it is only slower.
+    // The cost of a health check is mostly packets and system calls. Turning TCP_QUICKACK off lets the
+    // response also acknowledge the request, and MHD_USE_TURBO reads the request without polling first. If
+    // setsockopt fails, the server is only slower.
     int off = 0;
     (void)setsockopt(settings->listener, IPPROTO_TCP, TCP_QUICKACK, &off, sizeof off);
     unsigned flags = MHD_USE_EPOLL_INTERNAL_THREAD | MHD_USE_TURBO | MHD_ALLOW_SUSPEND_RESUME | MHD_USE_ERROR_LOG;
     errno = 0;
-    // The logger comes first, so that it also hears what is wrong with the options after it.
+    // The logger must be the first option, so that it also receives errors about the options that follow.
     server->daemon = MHD_start_daemon(
         flags, 0, NULL, NULL, handle, server,
         MHD_OPTION_EXTERNAL_LOGGER, complain, server,
@@ -156,7 +162,7 @@ void cmicrohttp_reply(
         MHD_create_response_from_buffer(length, (void *)body, MHD_RESPMEM_MUST_COPY);
     if (!response) return;
     MHD_add_response_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, type);
-    // A check that comes through a cache is no check.
+    // Forbid caching, because a cached response to a health check would not show the current state.
     MHD_add_response_header(response, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
     if (allow) MHD_add_response_header(response, MHD_HTTP_HEADER_ALLOW, allow);
     request->result = MHD_queue_response(request->connection, status, response);

@@ -1,3 +1,6 @@
+// Implements TLS 1.3 for the connections between agents, on top of OpenSSL. Peers authenticate with
+// certificates, or with a pre-shared key that is derived from the cluster secret. COpenSSL.h documents the
+// public functions.
 #include "COpenSSL.h"
 #include "pem.h"
 
@@ -18,16 +21,20 @@
 #include <sys/socket.h>
 #include <time.h>
 
-// One suite: an external key is bound to the hash of its suite, and both sides are always us.
+// Only one cipher suite is enabled, because a pre-shared key is bound to the hash function of one suite. Both
+// sides are always Matriarch agents, so no other suite is needed.
 #define SUITE_NAME "TLS_AES_128_GCM_SHA256"
 static const unsigned char SUITE_ID[2] = {0x13, 0x01};
 
-// OpenSSL wants one to be set, and the same one in the key's session, when a context verifies its peers.
+// The session ID context. When peer verification is enabled, OpenSSL requires this value to be set, and to be
+// the same in the SSL_CTX and in the session of the pre-shared key.
 static const unsigned char SESSION_CONTEXT[] = "matriarch";
 
-// OpenSSL gives an alert that came in the number of the alert plus this.
+// When OpenSSL receives a TLS alert, it reports the alert's number plus this offset as the error's reason
+// code.
 #define RECEIVED_ALERT_BASE 1000
 
+// The public name of a pre-shared key, which the client sends unencrypted in the handshake.
 typedef struct {
     uint8_t text[PEER_TLS_MAX_IDENTITY_BYTES];
     size_t bytes;
@@ -50,15 +57,15 @@ struct peer_tls_channel {
     int socket;
     int saw_end;
     int io_errno;
-    int offered;        // listening side: an identity was offered, and we have a key ourselves
-    int offered_ours;   // … and it was ours
+    int offered;        // Whether the client offered a key identity to this server, which has a key.
+    int offered_ours;   // Whether the offered identity matches one of the context's keys.
     int offered_retired;
-    int key;            // the place of the key that was offered
+    int key;            // The index of the offered key in the context's `keys`.
     int failure;
     char reason[160];
 };
 
-// ── The socket, without SIGPIPE: OpenSSL's own socket BIO writes with write(2) ──
+// ── A socket BIO that avoids SIGPIPE, which OpenSSL's own BIO raises because it uses write(2) ──
 
 static int socket_write(BIO *bio, const char *data, int length) {
     peer_tls_channel *channel = BIO_get_data(bio);
@@ -115,9 +122,10 @@ static BIO_METHOD *make_socket_method(void) {
     return method;
 }
 
-// ── The key ──
+// ── Pre-shared keys ──
 
-// A session object for one handshake. Not shared between connections: OpenSSL writes to it.
+// Creates the session object that holds the pre-shared key for one handshake. Connections cannot share the
+// object, because OpenSSL modifies it.
 static SSL_SESSION *session_of(const peer_tls_channel *channel, SSL *ssl) {
     const uint8_t *key = channel->context->keys[channel->key];
     const SSL_CIPHER *suite = SSL_CIPHER_find(ssl, SUITE_ID);
@@ -133,11 +141,12 @@ static SSL_SESSION *session_of(const peer_tls_channel *channel, SSL *ssl) {
     return session;
 }
 
-// Dialling side: which key to offer.
+// The client's callback, which gives OpenSSL the pre-shared key to offer. The client always offers the
+// context's first key.
 static int offer_key(SSL *ssl, const EVP_MD *digest, const unsigned char **identity, size_t *identity_bytes,
                      SSL_SESSION **session) {
     peer_tls_channel *channel = SSL_get_app_data(ssl);
-    (void)digest;  // there is one suite, so one digest
+    (void)digest;  // The digest is always SHA-256, because only one cipher suite is enabled.
     *session = NULL;
     if (channel->context->key_count == 0) return 1;
     *session = session_of(channel, ssl);
@@ -146,15 +155,16 @@ static int offer_key(SSL *ssl, const EVP_MD *digest, const unsigned char **ident
     return *session != NULL;
 }
 
-// -1 when the identity is not in the list.
+// Returns the index of `identity` in `list`, or -1 if the list does not contain it.
 static int place_of(const unsigned char *identity, size_t bytes, const key_identity *list, int count) {
     for (int place = 0; place < count; place++)
         if (bytes == list[place].bytes && CRYPTO_memcmp(identity, list[place].text, bytes) == 0) return place;
     return -1;
 }
 
-// Listening side: which key an offered identity means. An unknown one is no error yet: the handshake goes
-// on without a key, and fails if we have no certificate.
+// The server's callback, which finds the pre-shared key for the identity that the client offered. An unknown
+// identity is not an error at this point. The handshake continues without a key, and fails later if this side
+// has no certificate.
 static int find_key(SSL *ssl, const unsigned char *identity, size_t identity_bytes, SSL_SESSION **session) {
     peer_tls_channel *channel = SSL_get_app_data(ssl);
     const peer_tls_context *context = channel->context;
@@ -169,9 +179,12 @@ static int find_key(SSL *ssl, const unsigned char *identity, size_t identity_byt
     return *session != NULL;
 }
 
-// Listening side: without a common key only an alert can tell a dialler that its key is retired, and only
-// this callback can choose the alert. The extension begins with the length of its list and of the first
-// identity, two bytes each (RFC 8446, 4.2.11).
+// The server's ClientHello callback, which rejects a key that a rotation has retired with the alert
+// access_denied. Without a shared key, an alert is the only way to tell the client that its key is retired,
+// and only this callback can choose the alert.
+//
+// The pre_shared_key extension begins with the length of the identity list and the length of the first
+// identity, which take two bytes each (RFC 8446, 4.2.11).
 static int refuse_retired_key(SSL *ssl, int *alert, void *argument) {
     peer_tls_channel *channel = SSL_get_app_data(ssl);
     const peer_tls_context *context = channel->context;
@@ -192,23 +205,25 @@ static int refuse_retired_key(SSL *ssl, int *alert, void *argument) {
 
 // ── Certificates ──
 
-// While we have none ourselves no certificate is ever good enough: without this a listener with any
-// certificate and no secret would be believed.
+// Rejects every certificate. This callback is installed as long as this side has no certificate of its own.
+// Without it, a client would accept a server that has an arbitrary certificate and does not know the secret.
 static int refuse_certificate(X509_STORE_CTX *store, void *argument) {
     (void)argument;
     X509_STORE_CTX_set_error(store, X509_V_ERR_APPLICATION_VERIFICATION);
     return 0;
 }
 
-// Whether `now` is at most the grace outside of the time for which a certificate was made.
+// Returns whether the current time is within the certificate's validity period, extended at both ends by
+// PEER_TLS_GRACE_SECONDS.
 static int is_nearly_in_time(const X509 *certificate) {
     time_t early = time(NULL) - PEER_TLS_GRACE_SECONDS, late = time(NULL) + PEER_TLS_GRACE_SECONDS;
     return X509_cmp_time(X509_get0_notAfter(certificate), &early) > 0 &&
            X509_cmp_time(X509_get0_notBefore(certificate), &late) < 0;
 }
 
-// A date alone must not take a cluster apart that works: neither a renewal that was forgotten nor a clock that
-// jumped. An old list of revoked certificates is still one.
+// A verification callback that tolerates date errors, so that a forgotten renewal or a clock jump does not
+// disconnect a working cluster. A certificate is accepted during a grace period before and after its
+// validity. A revocation list is used regardless of its dates.
 static int forgive_dates(int is_good, X509_STORE_CTX *store) {
     if (is_good) return 1;
     switch (X509_STORE_CTX_get_error(store)) {
@@ -218,7 +233,7 @@ static int forgive_dates(int is_good, X509_STORE_CTX *store) {
         break;
     case X509_V_ERR_CRL_HAS_EXPIRED:
     case X509_V_ERR_CRL_NOT_YET_VALID:
-    case X509_V_ERR_UNABLE_TO_GET_CRL:  // its authority has revoked nothing, another one has
+    case X509_V_ERR_UNABLE_TO_GET_CRL:  // Only some of the trusted CAs may have a revocation list.
         break;
     default:
         return 0;
@@ -231,7 +246,8 @@ static int has_name(X509 *certificate, const char *name) {
     return X509_check_host(certificate, name, 0, X509_CHECK_FLAG_NO_WILDCARDS, NULL) == 1;
 }
 
-// The first certificate is the node's own, further ones lead from it to the authority.
+// Loads this node's certificate chain from PEM text. The first certificate is the node's own, and any others
+// are intermediate CA certificates.
 static int take_chain(SSL_CTX *ssl, peer_tls_text text) {
     BIO *source = reader(text);
     X509 *certificate;
@@ -248,7 +264,8 @@ static int take_chain(SSL_CTX *ssl, peer_tls_text text) {
 static int take_key(SSL_CTX *ssl, peer_tls_text text) {
     EVP_PKEY *key = read_key(text);
     int trouble = PEER_TLS_BAD_KEY;
-    // One of another kind would be taken, beside the certificate.
+    // Check explicitly that the key matches the certificate. SSL_CTX_use_PrivateKey would accept a key of a
+    // different algorithm without comparing it to the certificate.
     if (key && !X509_check_private_key(SSL_CTX_get0_certificate(ssl), key))
         trouble = PEER_TLS_OTHER_KEY;
     else if (key && SSL_CTX_use_PrivateKey(ssl, key))
@@ -257,7 +274,8 @@ static int take_key(SSL_CTX *ssl, peer_tls_text text) {
     return trouble;
 }
 
-// Certificates of authorities, and lists of what they have revoked.
+// Loads the trusted CA certificates and their revocation lists from PEM text. Returns whether at least one
+// certificate was loaded.
 static int take_authorities(X509_STORE *store, peer_tls_text text) {
     BIO *source = reader(text);
     STACK_OF(X509_INFO) *found = source ? PEM_X509_INFO_read_bio(source, NULL, no_password, NULL) : NULL;
@@ -278,8 +296,9 @@ static int64_t end_of(const X509 *certificate) {
     return ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &end) == 1 ? timegm(&end) : INT64_MAX;
 }
 
-// Judges our own certificate as a peer would, who meets it from a listener and from a dialler. `end` becomes that of the
-// one in its chain that ends first: an authority's counts as much.
+// Verifies this node's own certificate as a peer would, once as a server certificate and once as a client
+// certificate. Returns an X509_V_ code. Lowers `end` to the earliest expiry time in the chain, including the
+// CA certificates.
 static int judge_own(SSL_CTX *ssl, int64_t *end) {
     static const char *const roles[] = {"ssl_server", "ssl_client"};
     X509_STORE *store = SSL_CTX_get_cert_store(ssl);
@@ -311,7 +330,7 @@ static int configure(SSL_CTX *ssl) {
     SSL_CTX_set_mode(ssl, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
                               SSL_MODE_RELEASE_BUFFERS);
     SSL_CTX_set_options(ssl, SSL_OP_NO_TICKET | SSL_OP_NO_COMPRESSION | SSL_OP_NO_RENEGOTIATION);
-    SSL_CTX_clear_options(ssl, SSL_OP_ALLOW_NO_DHE_KEX);  // always a fresh key exchange: forward secrecy
+    SSL_CTX_clear_options(ssl, SSL_OP_ALLOW_NO_DHE_KEX);  // Require a key exchange, for forward secrecy.
     SSL_CTX_set_session_cache_mode(ssl, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_verify(ssl, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
     SSL_CTX_set_cert_verify_callback(ssl, refuse_certificate, NULL);
@@ -433,7 +452,8 @@ static int fail(peer_tls_channel *channel, int failure, const char *reason) {
     return PEER_TLS_FAILED;
 }
 
-// The alerts that answer a key that is not known or does not fit, and a certificate that is not good enough.
+// Returns whether a received TLS alert means that the peer rejected this side's pre-shared key or
+// certificate.
 static int refuses_proof(int alert) {
     switch (alert) {
     case SSL_AD_HANDSHAKE_FAILURE:
@@ -453,8 +473,9 @@ static int refuses_proof(int alert) {
     }
 }
 
-// Classifies a protocol error. OpenSSL tells the listening side of an unknown identity only that no suite
-// can be used, so what the callback saw decides there.
+// Translates OpenSSL's error into a peer_tls_failure, and stores it in the channel. For an unknown key
+// identity, OpenSSL tells the server only that no cipher suite is usable, so that case is recognized by the
+// flags that `find_key` has set.
 static int protocol_failed(peer_tls_channel *channel) {
     unsigned long code = ERR_peek_last_error();
     int number = ERR_GET_REASON(code);
@@ -503,7 +524,8 @@ static int outcome(peer_tls_channel *channel, int returned) {
     }
 }
 
-// Of the other side; NULL when it proved itself by the key.
+// Returns the peer's verified certificate, or NULL if the peer has none, for example because it authenticated
+// with the pre-shared key.
 static X509 *verified_certificate(const peer_tls_channel *channel) {
     if (!channel->context->has_certificate || SSL_get_verify_result(channel->ssl) != X509_V_OK) return NULL;
     return SSL_get0_peer_certificate(channel->ssl);
@@ -513,7 +535,8 @@ int peer_tls_handshake(peer_tls_channel *channel) {
     ERR_clear_error();
     int returned = SSL_do_handshake(channel->ssl);
     if (returned != 1) return outcome(channel, returned);
-    // Belt and braces: no way is known to get here without a proof.
+    // Check again that the peer has authenticated with the key or a certificate. This is only a safeguard,
+    // because no way is known to complete the handshake without either.
     if (!SSL_session_reused(channel->ssl) && !verified_certificate(channel))
         return fail(channel, PEER_TLS_NO_SECRET, "the handshake ended without a proof");
     return PEER_TLS_DONE;
@@ -569,7 +592,7 @@ int peer_tls_failure(const peer_tls_channel *channel) { return channel->failure;
 int peer_tls_errno(const peer_tls_channel *channel) { return channel->io_errno; }
 const char *peer_tls_reason(const peer_tls_channel *channel) { return channel->reason; }
 
-// ── Derivation ──
+// ── Key derivation ──
 
 int psk_hkdf(const uint8_t *secret, size_t secret_bytes, const char *purpose, uint8_t *out,
              size_t out_bytes) {
@@ -588,7 +611,7 @@ int psk_hkdf(const uint8_t *secret, size_t secret_bytes, const char *purpose, ui
     return done;
 }
 
-// ── Certificates of others ──
+// ── Certificates of other programs ──
 
 int64_t pem_certificate_end(const void *text, size_t bytes) {
     BIO *source = bytes <= INT_MAX ? BIO_new_mem_buf(text, (int)bytes) : NULL;

@@ -1,4 +1,5 @@
-// Making the certificates of Postgres, with all that strict verifiers ask for (RFC 5280).
+// Creates the TLS certificates for Postgres, with all the extensions that strict verifiers require (RFC
+// 5280).
 #include "certificates.h"
 #include "making.h"
 
@@ -33,7 +34,9 @@ static int set_name(X509_NAME *name, const char *text) {
     return X509_NAME_add_entry_by_NID(name, NID_commonName, MBSTRING_UTF8, (const uint8_t *)text, -1, -1, 0);
 }
 
-// An issuer signs each authority once, so the identifier of its key will do as the serial number.
+// Sets a certificate's serial number and its subject and authority key identifiers. A CA certificate takes
+// its serial number from its key identifier, which is unique because an issuer signs each CA only once. Other
+// certificates get a random serial number.
 static int identify(X509 *made, int is_authority, EVP_PKEY *key, EVP_PKEY *signer) {
     ASN1_OCTET_STRING *own = identifier_of(key);
     AUTHORITY_KEYID *issuer = authority_identifier_of(signer);
@@ -49,7 +52,8 @@ static int identify(X509 *made, int is_authority, EVP_PKEY *key, EVP_PKEY *signe
     return done;
 }
 
-// An authority has no limit on the path: its successors follow it in the chain.
+// Adds the extensions that define what the certificate may be used for. A CA certificate has no path length
+// limit, because after a rotation of the secret each CA signs its successor, which lengthens the chain.
 static int allow(X509 *made, enum certificate_use use, const char *alternatives) {
     if (use == CERTIFICATE_AUTHORITY)
         return extend(made, NID_basic_constraints, "critical,CA:TRUE") &&
@@ -60,8 +64,9 @@ static int allow(X509 *made, enum certificate_use use, const char *alternatives)
            (!*alternatives || extend(made, NID_subject_alt_name, alternatives));
 }
 
-// ECDSA whose nonce is HMAC-SHA512(key, digest) modulo the order. As in RFC 6979, which OpenSSL 3.0 lacks,
-// the nonce is secret and is used for this digest only.
+// Computes a deterministic ECDSA signature, whose nonce is HMAC-SHA512(seed, digest) modulo the order of the
+// curve. As in RFC 6979, which OpenSSL 3.0 does not implement, the nonce is secret and is never used for a
+// different digest.
 static ECDSA_SIG *repeatable_signature(const uint8_t *digest, EVP_PKEY *key, const uint8_t *seed) {
     uint8_t nonce[SHA512_DIGEST_LENGTH];
     EC_GROUP *curve = EC_GROUP_new_by_curve_name(NID_X9_62_prime256v1);
@@ -77,7 +82,7 @@ static ECDSA_SIG *repeatable_signature(const uint8_t *digest, EVP_PKEY *key, con
         const BIGNUM *n = EC_GROUP_get0_order(curve);
         BN_set_flags(k, BN_FLG_CONSTTIME);
         BN_set_flags(d, BN_FLG_CONSTTIME);
-        // r = (kG).x and s = (z + rd) / k.
+        // Compute the ECDSA signature: r = (kG).x and s = (z + rd) / k.
         done = BN_nnmod(k, k, n, room) && EC_POINT_mul(curve, point, k, NULL, NULL, room) &&
                EC_POINT_get_affine_coordinates(curve, point, r, NULL, room) && BN_nnmod(r, r, n, room) &&
                BN_mod_mul(s, r, d, n, room) && BN_mod_add(s, s, z, n, room) &&
@@ -90,7 +95,8 @@ static ECDSA_SIG *repeatable_signature(const uint8_t *digest, EVP_PKEY *key, con
     return done ? made : NULL;
 }
 
-// Replaces the signature by one that is the same on every member, and has OpenSSL verify it.
+// Replaces the certificate's signature with a deterministic signature, so that every member creates an
+// identical certificate. OpenSSL then verifies the new signature.
 static int sign_repeatably(X509 *made, EVP_PKEY *key, const uint8_t *seed) {
     uint8_t *body = NULL, *encoded = NULL, digest[SHA256_DIGEST_LENGTH];
     int bytes = i2d_re_X509_tbs(made, &body);
@@ -105,7 +111,8 @@ static int sign_repeatably(X509 *made, EVP_PKEY *key, const uint8_t *seed) {
     return done;
 }
 
-// Copies the text out if all went well, and frees it.
+// Copies the content of `text` to `out` as a C string, if `done` is true and the content fits. Always frees
+// `text`. Returns whether the content was copied.
 static int hand_over(int done, BIO *text, char *out, int out_bytes) {
     int count = done && BIO_pending(text) < out_bytes ? BIO_read(text, out, out_bytes) : 0;
     if (count > 0) out[count] = 0;

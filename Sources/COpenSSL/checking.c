@@ -1,4 +1,5 @@
-// Checking certificate files before Postgres gets them, and whether it has loaded them.
+// Validates certificate files before they are given to Postgres, and checks which certificate a running
+// Postgres presents.
 #include "certificates.h"
 #include "pem.h"
 
@@ -8,13 +9,14 @@
 #include <string.h>
 #include <sys/socket.h>
 
-// SCRAM binds a password to the channel by the hash that the certificate's signature names.
+// Returns whether the certificate's signature algorithm specifies a hash function. SCRAM channel binding
+// needs that hash function.
 static int names_a_hash(X509 *certificate) {
     int hash = NID_undef;
     return X509_get_signature_info(certificate, &hash, NULL, NULL, NULL) && hash != NID_undef;
 }
 
-// NULL while the certificate is valid.
+// Returns a message if the certificate has expired or is not valid yet, or NULL if it is currently valid.
 static const char *fault_of_dates(const X509 *certificate) {
     if (X509_cmp_current_time(X509_get0_notAfter(certificate)) < 0) return "has expired";
     return X509_cmp_current_time(X509_get0_notBefore(certificate)) > 0 ? "is not valid yet" : NULL;
@@ -69,7 +71,8 @@ static int asks_for(const SSL *channel, const char *authorities) {
     return is_same;
 }
 
-// Postgres' answer to an SSLRequest: 'S' or 'N', or else it has not answered.
+// Sends an SSLRequest to Postgres, and returns the one-byte answer: 'S' if TLS is available, or 'N' if not.
+// Any other value means that no valid answer arrived.
 static char request_tls(int socket) {
     static const uint8_t ssl_request[] = {0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f};
     char answer = 0;
@@ -79,7 +82,8 @@ static char request_tls(int socket) {
     return answer;
 }
 
-// NULL when the handshake fails. It verifies nothing.
+// Performs a TLS handshake as a client, without verifying the server's certificate. Returns NULL if the
+// handshake fails.
 static SSL *begin_tls(int socket) {
     SSL_CTX *context = SSL_CTX_new(TLS_client_method());
     SSL *channel = context ? SSL_new(context) : NULL;
@@ -89,8 +93,9 @@ static SSL *begin_tls(int socket) {
     return NULL;
 }
 
-// After an orderly end before the startup packet Postgres logs nothing.
-// Returns how many bytes the other side has sent before its own end.
+// Shuts the TLS session down cleanly, and frees it. Postgres logs nothing if a client disconnects cleanly
+// before the startup packet. Any data that the server sends before it closes is read into `last_words`.
+// Returns the number of bytes read, or a value of at most 0 if there were none.
 static int end_tls(SSL *channel, char *last_words, int room) {
     int count = channel && SSL_shutdown(channel) == 0 ? SSL_read(channel, last_words, room) : 0;
     SSL_free(channel);
@@ -113,8 +118,9 @@ int certificate_is_served(int socket, const char *certificate, const char *autho
 
 enum { ERROR_BYTES = 1024 };
 
-// When a client leaves before its login, Postgres closes in silence. A proxy that has no server for the client sends its
-// ErrorResponse instead: 'E', four bytes of length, and fields that each end in a zero.
+// Returns whether the bytes in `error` are an ErrorResponse, and if so copies its message to `reason`. When a
+// client disconnects before logging in, Postgres sends nothing, but a proxy that has no server for the client
+// sends an ErrorResponse. That message consists of 'E', a four-byte length, and zero-terminated fields.
 static int is_refusal(const char *error, ssize_t count, char *reason, size_t reason_bytes) {
     if (count <= 0 || error[0] != 'E') return 0;
     for (ssize_t place = 5; place < count; place += (ssize_t)strlen(error + place) + 1)
@@ -137,7 +143,8 @@ enum certificate_handshake certificate_shake_hands(int socket, char *reason, siz
     enum certificate_handshake outcome = HANDSHAKE_DONE;
     const char *why = "";
     if (!channel) {
-        // A timeout, or a server that has ended, says nothing of its TLS.
+        // Report a failure only for a TLS protocol error. A timeout or a closed connection does not show that
+        // the server's TLS setup is broken.
         int has_failed = ERR_GET_LIB(ERR_peek_error()) == ERR_LIB_SSL &&
                          ERR_GET_REASON(ERR_peek_error()) != SSL_R_UNEXPECTED_EOF_WHILE_READING;
         outcome = has_failed ? HANDSHAKE_FAILED : HANDSHAKE_SILENCE, why = ERR_reason_error_string(ERR_peek_error());

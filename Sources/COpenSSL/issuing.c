@@ -1,5 +1,5 @@
-// Making certificates. Keys are of the curve P-256: a certificate signed by Ed25519 names no hash, and Postgres
-// needs one to bind a password to the channel.
+// Creates the certificates with which agents authenticate. The keys use the curve P-256 and not Ed25519,
+// because an Ed25519 signature specifies no hash function, and Postgres needs one for SCRAM channel binding.
 #include "COpenSSL.h"
 #include "making.h"
 #include "pem.h"
@@ -25,7 +25,8 @@ static int sign_as_authority(X509 *made, EVP_PKEY *key) {
            X509_set_issuer_name(made, X509_get_subject_name(made)) && X509_sign(made, key, NULL);
 }
 
-// Of several certificates the one that `key` belongs to.
+// Returns the certificate in the PEM text `certificates` that matches the private key `key`, or NULL if none
+// matches.
 static X509 *owner_of(EVP_PKEY *key, peer_tls_text certificates) {
     BIO *source = reader(certificates);
     X509 *one = NULL;

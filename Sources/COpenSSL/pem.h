@@ -1,4 +1,4 @@
-// Reading texts of PEM form.
+// Helper functions for reading PEM text from memory.
 #pragma once
 
 #include "COpenSSL.h"
@@ -6,7 +6,8 @@
 #include <limits.h>
 #include <openssl/pem.h>
 
-// No terminal to ask at: a key that is locked by a password can't be used.
+// A password callback that supplies no password, so that loading an encrypted key fails. OpenSSL's default
+// callback would prompt on a terminal, which a service does not have.
 static inline int no_password(char *buffer, int bytes, int writes, void *argument) {
     (void)buffer, (void)bytes, (void)writes, (void)argument;
     return 0;

@@ -1,23 +1,29 @@
 import COpenSSL
 
-/// Signs this member's certificate, where no person brings one (docs/operate/certificates.md).
+/// A certificate authority (CA) that issues this member's certificate, when the operator does not supply one
+/// (docs/operate/certificates.md).
 struct Authority {
-    /// Its own among them; in PEM form, as the key.
+    /// The trusted CA certificates in PEM form. One of them is the certificate of this CA.
     let certificates: [UInt8]
+    /// The private key of this CA, in PEM form.
     let key: [UInt8]
 
-    /// A new certificate is issued so often, in seconds.
+    /// The interval at which a member's certificate is reissued, in seconds.
     static let period: Int64 = 7 * 86_400
-    /// So long an authority's key may be unreadable before anything ends.
+    /// The validity period of an issued certificate, in seconds. It is much longer than `period`, so that the
+    /// certificate does not expire if the CA's key is unreadable for some weeks.
     private static let lifetime: Int64 = 90 * 86_400
-    /// "No well-defined expiration date" (RFC 5280, 4.1.2.5).
+    /// The expiry time 9999-12-31T23:59:59Z, in seconds since 1970. In a certificate, this time means "no
+    /// well-defined expiration date" (RFC 5280, 4.1.2.5).
     private static let never: Int64 = 253_402_300_799
 
-    /// One of `peer_tls_trouble`.
+    /// The error that is thrown when a certificate cannot be issued. `code` is a value of the C enum
+    /// `peer_tls_trouble`.
     struct Trouble: Error { let code: UInt32 }
 
-    /// The same for all who hold the secret: only signature and serial number differ, which nobody asks of
-    /// an authority that is trusted.
+    /// Derives a CA from the cluster secret. Every member that has the secret derives the same key and name.
+    /// Only the signature and serial number of the CA's certificate differ between members, and verifiers do
+    /// not check those on a trusted root.
     static func derived(from secret: ClusterSecret) throws(Trouble) -> Authority {
         var order = certificate_order()
         (order.is_authority, order.end) = (1, never)
@@ -26,10 +32,13 @@ struct Authority {
         return Authority(certificates: made.certificate, key: made.key)
     }
 
-    /// The key follows from the instance: it outlasts renewals and restarts without a file, and who joins
-    /// anew has another.
+    /// Issues a certificate and a private key for a member. The key is derived from the CA's key, the
+    /// member's name and the ID of its state directory (`instance`). The key thus stays the same across
+    /// renewals and restarts without being stored, and changes if the member rejoins with a new state
+    /// directory.
     ///
-    /// - Parameter now: seconds since 1970. It holds from 1970, so that a clock that is ahead does no harm.
+    /// - Parameter now: The current time, in seconds since 1970. It determines only the expiry. The
+    ///   certificate is valid from 1970, so that peers accept it even if this machine's clock is ahead.
     func issue(to holder: PeerCertificate.Holder, at now: Int64) throws(Trouble) -> KeyPair {
         if key.isEmpty { throw Trouble(code: PEER_TLS_BAD_KEY.rawValue) }
         var order = certificate_order()
@@ -54,7 +63,8 @@ struct Authority {
     }
 }
 
-/// A certificate, perhaps with those that lead to its authority, and its private key; in PEM form.
+/// A certificate and its private key, both in PEM form. The certificate may be followed by intermediate CA
+/// certificates.
 struct KeyPair: Equatable {
     var certificate: [UInt8]
     var key: [UInt8]

@@ -1,42 +1,48 @@
 import Platform
 
-/// One peer that this agent keeps an outgoing link to: where it is, and how the attempts went.
+/// The state of this agent's outgoing link (its TLS connection) to one peer. It holds the peer's addresses,
+/// the current link, and the history of connection attempts.
 final class Dialer {
+    /// Whether this dialer should keep a link to its endpoint, and if not, why not.
     enum Standing: Equatable {
-        /// Being dialled, linked, or waiting for the next attempt.
+        /// The dialer is connecting, is connected, or is waiting to retry.
         case active
-        /// The address is our own: nothing to dial, for as long as it is asked for.
+        /// The endpoint turned out to be this agent's own address, so the dialer makes no further attempts.
         case oneself
-        /// Another dialer has a link to the same agent; this one waits until that is gone.
+        /// Another dialer already has a link to the same agent. This dialer stays idle until that link
+        /// closes.
         case duplicate(of: PeerIdentity)
     }
 
     let endpoint: Endpoint
-    /// Who must answer; nil while only the address is known.
+    /// The node name that the peer at `endpoint` must have, or nil if only the peer's address is known.
     var expected: String?
     var standing = Standing.active
     var link: Link?
-    /// The attempt to replace `link`, whose secret is outdated, and the timer for the next one.
+    /// The new link that is being opened to replace `link`, because `link` uses an outdated cluster secret.
+    /// If that attempt fails, `successorTimer` schedules the next one.
     var successor: Link?
     var successorTimer: TimerID?
-    /// The attempt under way offers the former secret.
+    /// Whether the current connection attempt offers the previous cluster secret, from before a rotation.
     var offersFormer = false
     var addresses: [SocketAddress] = []
     var timer: TimerID?
-    /// When the last attempt began, and where to.
+    /// The start time of the most recent connection attempt. `dialled` is the address that was tried.
     var lastAttempt: Instant?
     var dialled: SocketAddress?
     var openedAt: Instant?
-    /// Why it could not be reached since it last was: each reason is logged once.
+    /// The distinct reasons why attempts have failed since the last successful connection. They are
+    /// remembered so that each reason is logged only once.
     private(set) var failures: Set<String> = []
     private static let maxFailures = 8
-    /// Of the last attempt, while there is no link.
+    /// The reason why the last attempt failed. It is reset to nil when a link opens.
     var failure: PeerFailure?
     var isLookingUp = false
     private(set) var lookedUp: Instant?
     private var nextAddress = 0
     private var attempts = 0
-    /// The least time that a link took to open, which is several round trips.
+    /// The shortest time that it has ever taken to open a link to this peer, which amounts to several round
+    /// trips. It is nil until the first link has opened.
     private var openingTime: Duration?
     private var backoff: Backoff
 
@@ -47,10 +53,11 @@ final class Dialer {
         if let literal = SocketAddress(host: endpoint.host, port: endpoint.port) { addresses = [literal] }
     }
 
-    /// Only a host name is ever looked up.
+    /// Whether the endpoint is a numeric IP address, which needs no DNS lookup.
     var isLiteral: Bool { SocketAddress(host: endpoint.host, port: endpoint.port) != nil }
 
-    /// The address for the next attempt, each in its turn.
+    /// Returns the address for the next attempt, rotating through all of the peer's addresses. Returns nil if
+    /// no address is known.
     func takeAddress() -> SocketAddress? {
         guard !addresses.isEmpty else { return nil }
         let address = addresses[nextAddress % addresses.count]
@@ -59,8 +66,12 @@ final class Dialer {
         return address
     }
 
-    /// Most attempts are brief, so that a peer which comes back is found soon; every eighth is patient, so
-    /// that one which is far away is found at all.
+    /// Returns the connect timeout for the current attempt. Most attempts have a short timeout, so that a
+    /// peer that comes back is found quickly. Every eighth attempt has a long timeout, so that a peer with
+    /// high latency can be reached at all.
+    ///
+    /// If `isUrgent` is true and a link has opened before, the short timeout is reduced to about the time
+    /// that link took to open, and only every fortieth attempt is long.
     func connectLimit(_ limits: PeerLimits, isUrgent: Bool = false) -> Duration {
         guard isUrgent, let openingTime else {
             return attempts % 8 == 0 ? limits.patientConnect : limits.connect
@@ -69,8 +80,8 @@ final class Dialer {
         return min(max(openingTime, limits.urgentRetry), limits.connect)
     }
 
-    /// Takes the newest answer of the resolver. An empty one changes nothing: the last good addresses are
-    /// worth more than none.
+    /// Stores the result of a DNS lookup. An empty result is ignored, because the last known addresses are
+    /// more useful than none.
     func lookedUp(_ found: [SocketAddress], at now: Instant) {
         isLookingUp = false
         lookedUp = now
@@ -79,7 +90,8 @@ final class Dialer {
         nextAddress = 0
     }
 
-    /// A link is open: the next attempt begins where this one succeeded.
+    /// Records that a link has opened, and clears the recorded failures. The next attempt will begin with the
+    /// address that succeeded.
     func succeeded(at address: SocketAddress, after took: Duration?) {
         if let place = addresses.firstIndex(of: address) { nextAddress = place }
         if let took { openingTime = min(took, openingTime ?? took) }
@@ -88,16 +100,20 @@ final class Dialer {
         failure = nil
     }
 
-    /// Whether this reason is a new one. Reasons take turns while a machine boots or a network heals.
+    /// Records a failure reason, and returns whether it is new and should be logged. All recent reasons are
+    /// remembered, and not only the last, because reasons alternate while a machine boots or a network
+    /// recovers.
     func isNewFailure(_ reason: String) -> Bool {
         failures.count < Dialer.maxFailures && failures.insert(reason).inserted
     }
 
-    /// The link lived: the next loss is a new story.
+    /// Resets the retry backoff. This is called after a link has stayed open for a while, so that
+    /// reconnecting starts with the shortest delay again.
     func forgetFailures() { backoff.reset() }
 
-    /// How long to wait after a failed attempt or a lost link. Counted from the beginning of that attempt:
-    /// one that used up its time in silence is repeated at once.
+    /// Returns the delay before the next attempt, after a failed attempt or a lost link. The backoff time is
+    /// counted from the start of the last attempt, so an attempt that timed out is retried almost
+    /// immediately.
     func wait(at now: Instant, _ limits: PeerLimits, using random: inout some RandomNumberGenerator)
         -> Duration
     {
@@ -106,7 +122,7 @@ final class Dialer {
         return max(limits.firstRetry, wait - (now - lastAttempt))
     }
 
-    /// Whether a link of it is open to that very process.
+    /// Returns whether this dialer has an open link to the same agent process as `peer`.
     func isLinked(to peer: PeerIdentity) -> Bool {
         link?.peer?.name == peer.name && link?.peer?.nonce == peer.nonce
     }

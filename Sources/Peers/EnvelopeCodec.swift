@@ -3,9 +3,11 @@ import FoundationEssentials
 import Platform
 public import Supervision
 
-/// Envelopes as the bytes of frames: JSON, so that a version can add fields which the one before passes over.
+/// Encodes and decodes an `Envelope`, which is one message between agents, as the payload of a frame. The
+/// format is JSON, so that a new version can add fields that the previous version ignores.
 public enum EnvelopeCodec {
-    /// What fits into one frame.
+    /// The maximum size of an encoded envelope in bytes, which is the largest payload that fits into one
+    /// frame.
     public static var maxBytes: Int { PeerLimits().frameBytes - 2 }
 
     public static func encode(_ envelope: Envelope) throws(EnvelopeError) -> [UInt8] {
@@ -29,7 +31,7 @@ public enum EnvelopeCodec {
     }
 }
 
-/// Why bytes are no envelope, or an envelope no bytes.
+/// The reason why an envelope could not be encoded or decoded.
 public enum EnvelopeError: Error, Equatable, Sendable, CustomStringConvertible {
     case tooLarge(Int)
     case unreadable(String)
@@ -46,8 +48,9 @@ public enum EnvelopeError: Error, Equatable, Sendable, CustomStringConvertible {
 }
 
 extension Envelope {
-    /// Messages that a newer one of their kind makes worthless. A person's commands and words that are said
-    /// once are not among them.
+    /// The key under which a newer message replaces an unsent older message of the same kind in the send
+    /// queue. The key is nil for messages that must not be replaced, such as an operator's commands and
+    /// messages that are sent only once.
     public var coalescing: CoalescingKey? {
         switch body {
         case .consensus(let message):
@@ -57,8 +60,8 @@ extension Envelope {
             case .append: CoalescingKey(3)
             case .appendAnswer: CoalescingKey(4)
             case .offer: CoalescingKey(5)
-            // A voter answers two questions at a time at most: by kind, the newer answer is the one waited
-            // for.
+            // A voter answers at most two requests at a time: one pre-vote and one vote. Each kind has its
+            // own key, because within a kind the candidate waits only for the newer answer.
             case .voteAnswer(let answer): CoalescingKey(answer.isPreVote ? 6 : 7)
             case .timeoutNow, .release: nil
             }

@@ -1,18 +1,20 @@
 internal import Platform
 
-/// What a frame is for.
+/// The type of a frame, which is the unit of data that agents exchange over a connection.
 enum FrameKind: UInt8, Sendable {
+    /// The first frame that each side sends, which identifies the sender.
     case hello = 1
-    /// "I do not want you, because …": the last frame of its sender.
+    /// The sender refuses the connection, and gives the reason as text. This is the last frame that it sends.
     case refusal = 2
-    /// What the agents say to each other; opaque here.
+    /// An ordinary message between agents. The connection code does not interpret the payload.
     case message = 3
 }
 
-/// One unit of the conversation: a length of four bytes (of all that follows), a version, a kind, a payload.
+/// One unit of data on a connection between agents. On the wire, a frame consists of a four-byte length, a
+/// version byte, a kind byte and the payload. The length counts all bytes after the length field.
 struct Frame: Equatable, Sendable {
-    /// The version of the hello and of the refusal, which must be understood before a version is agreed on:
-    /// the layout of these two never changes.
+    /// The version number in hello and refusal frames. These frames must be understood before the two sides
+    /// have agreed on a protocol version, so their layout never changes.
     static let greetingVersion: UInt8 = 0
     static let headerBytes = 6
 
@@ -31,7 +33,8 @@ struct Frame: Equatable, Sendable {
     }
 }
 
-/// Why bytes are no frame; the link that carried them is closed, since nothing after them can be trusted.
+/// The reason why received bytes are not a valid frame. The connection is then closed, because the bytes that
+/// follow cannot be trusted either.
 enum FrameError: Error, Equatable, CustomStringConvertible {
     case length(Int, atMost: Int)
     case kind(UInt8)
@@ -46,12 +49,13 @@ enum FrameError: Error, Equatable, CustomStringConvertible {
     }
 }
 
-/// Cuts the stream of a link into frames.
+/// Splits the byte stream of a connection into frames.
 ///
-/// Never holds more than one frame of the greatest length and what one read brought: a length is judged
-/// before its bytes are waited for.
+/// The decoder buffers at most one frame of the maximum length, plus the bytes of one read. It validates a
+/// frame's length before it waits for the payload, so a peer cannot make the buffer grow without limit.
 struct FrameDecoder {
-    /// The greatest length that is taken; small until the peer has said hello.
+    /// The maximum frame length that is accepted, in bytes. The limit is small until the peer's hello frame
+    /// has been accepted.
     var limit: Int
     private var buffer: [UInt8] = []
     private var start = 0
@@ -68,8 +72,8 @@ struct FrameDecoder {
         buffer.append(contentsOf: bytes)
     }
 
-    /// The next whole frame, or nil while more bytes are needed. After an error the decoder MUST NOT be
-    /// used again.
+    /// Returns the next complete frame, or nil if more bytes are needed. After an error, the decoder MUST NOT
+    /// be used again.
     mutating func next() throws(FrameError) -> Frame? {
         guard bufferedBytes >= 4 else { return nil }
         let length = Int(bigEndianBytes: buffer[start..<start + 4])
@@ -79,7 +83,8 @@ struct FrameDecoder {
         let payload = Array(buffer[(start + Frame.headerBytes)..<(start + 4 + length)])
         let frame = Frame(version: buffer[start + 4], kind: kind, payload: payload)
         start += 4 + length
-        // An idle link keeps no buffer: there are many links, and most frames are small.
+        // Free the buffer when it is empty, so that idle connections use no memory for it. There are many
+        // connections, and most frames are small.
         if start == buffer.count {
             buffer = []
             start = 0

@@ -1,36 +1,42 @@
-/// Why a link to or from somebody is refused. The secret was right unless the case says otherwise.
+/// The reason why a connection to or from another agent was refused. The peer had the correct cluster secret,
+/// unless the case says otherwise.
 public enum RefusalReason: Hashable, Sendable, CustomStringConvertible {
-    /// It offered a secret that is not ours.
+    /// The peer offered a cluster secret that differs from this node's.
     case otherSecret
-    /// It offered a secret that a rotation has replaced. This node has the present one in that file.
+    /// The peer offered an old cluster secret that a rotation has replaced. The current secret can be copied
+    /// from `file` on `node`, which is this node.
     case retiredSecret(file: String, node: String)
-    /// It says that a rotation has replaced the secret that we offered.
+    /// The peer reports that this node offered an old cluster secret that a rotation has replaced.
     case ownSecretRetired
-    /// It does not accept the secret or the certificate that we offered; OpenSSL's words for it.
+    /// The peer rejected this node's secret or certificate. The string is OpenSSL's error message.
     case proofRefused(String)
-    /// It speaks TLS, but offers no shared secret.
+    /// The peer uses TLS, but offered no shared secret.
     case noSecret
-    /// It offers neither our secret nor a certificate.
+    /// The peer offered neither this cluster's secret nor a certificate.
     case noCertificate
-    /// Its certificate is not good enough, in OpenSSL's words.
+    /// The peer's certificate failed verification. The string is OpenSSL's error message.
     case otherCertificate(String)
-    /// Its certificate does not name the node that it says to be.
+    /// The peer's certificate was not issued for the node name that the peer claims. The string is the
+    /// claimed name.
     case namesAnother(String)
-    /// The key of its certificate was revoked when the member of this name was removed.
+    /// The key in the peer's certificate was revoked when the member with this name was removed from the
+    /// cluster.
     case revoked(String)
     case otherCluster(theirs: String, ours: String)
-    /// It bears this node's name, but is another machine, or a copy of this one.
+    /// The peer has the same node name as this node. It is either another machine with that name, or a copy
+    /// of this machine.
     case ownName(String, instance: String)
-    /// Somebody else answers where this peer was to be found.
+    /// The agent that answered at the dialled address has a different node name than expected.
     case otherName(expected: String, found: String)
     case otherVersions(theirs: ClosedRange<UInt8>, ours: ClosedRange<UInt8>)
-    /// What it sends is not what an agent sends.
+    /// The peer sent data that violates the peer protocol.
     case malformed(String)
     case tooManyLinks(Int)
-    /// It refused us, and said why.
+    /// The peer refused this node. The string is the reason that the peer sent.
     case refusedByPeer(String)
 
-    /// Reasons of one kind from one address are one entry in the log.
+    /// A number that identifies the case, ignoring its associated values. The log is rate-limited for each
+    /// combination of this number and the peer's address.
     var kind: Int {
         switch self {
         case .otherSecret: 1
@@ -101,7 +107,8 @@ public enum RefusalReason: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension RefusalReason {
-    /// Whether it does not repair itself, and a cluster that worked may be losing a member by it.
+    /// Whether the refusal needs an operator's attention, because it will not resolve itself and may cut a
+    /// member off from a working cluster.
     public var callsForAPerson: Bool { if case .otherVersions = self { true } else { false } }
 }
 
@@ -109,20 +116,22 @@ private func spoken(_ versions: ClosedRange<UInt8>) -> String {
     versions.count == 1 ? "\(versions.lowerBound)" : "\(versions.lowerBound) to \(versions.upperBound)"
 }
 
-/// What a hello amounts to.
+/// The result of checking a peer's hello, which is the first frame on a connection and identifies the sender.
 enum Verdict: Equatable {
     case welcome(PeerIdentity)
-    /// The other end is this very process.
+    /// The agent has connected to itself.
     case oneself
     case refused(RefusalReason)
 }
 
 extension Hello {
-    /// Judges the other side's hello. `expected` is who was to be found at the address that was dialled, if
-    /// known.
+    /// Checks the peer's hello against this agent's identity, and decides whether to accept the connection.
+    /// `expected` is the node name that should answer at the dialled address, or nil if any name is
+    /// acceptable.
     ///
-    /// Being oneself comes before all else: it also defeats an attacker without the secret who sends our own
-    /// connection back to us, which the shared secret alone could not tell from a peer.
+    /// The check for a connection to this same process comes first. It also defeats a reflection attack, in
+    /// which an attacker without the secret forwards this agent's connection back to this agent. TLS with a
+    /// shared secret cannot distinguish that connection from a real peer.
     func judged(by local: LocalIdentity, expecting expected: String?) -> Verdict {
         let isSameInstance = nodeName == local.nodeName && instance == local.instance
         if isSameInstance, nonce == local.nonce, clusterName == local.clusterName { return .oneself }
@@ -144,7 +153,8 @@ extension Hello {
     }
 }
 
-/// A refusal as the last frame of a link: its text for the other side's log.
+/// Encodes and decodes the refusal frame. It is the last frame on a refused connection, and carries the
+/// reason for the other side's log.
 enum Farewell {
     static let maxBytes = 512
 
@@ -155,11 +165,13 @@ enum Farewell {
 
     static func text(of payload: [UInt8]) -> String {
         let text = String(decoding: payload.prefix(maxBytes), as: UTF8.self)
-        // It goes into a log: no control characters from outside.
+        // Remove control characters, because the text comes from another machine and is written to the log.
         return String(
             String.UnicodeScalarView(text.unicodeScalars.filter { $0.value >= 0x20 && $0.value != 0x7F }))
     }
 
+    /// Returns the text for `reason`, worded from the point of view of the refused node, which will log the
+    /// text.
     private static func seenFromThere(_ reason: RefusalReason) -> String {
         switch reason {
         case .otherCluster(let theirs, let ours):
@@ -182,7 +194,8 @@ enum Farewell {
                 + "this node's cluster_secret_file and restart matriarchd"
         case .otherSecret, .ownSecretRetired, .proofRefused, .noSecret, .noCertificate, .otherCertificate,
             .revoked, .refusedByPeer:
-            // These texts are written from the sender's side, so they go as a quotation.
+            // These descriptions are worded from the refusing node's point of view, so they are sent as a
+            // quotation from its log.
             "its log says \"\(reason)\""
         }
     }

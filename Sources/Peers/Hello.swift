@@ -1,9 +1,10 @@
 internal import Platform
 
-/// The first frame of either side: who speaks, of which cluster, in which versions.
+/// The first frame that each side sends on a connection between agents. It identifies the sender, its
+/// cluster, and the protocol versions that it supports.
 ///
-/// A list of fields, each a tag, a length of two bytes and its bytes. Unknown tags are passed over, so that
-/// a later version can add to it; the tags and meanings below never change.
+/// The payload is a list of fields, each with a one-byte tag, a two-byte length and a value. Unknown tags are
+/// ignored, so that later versions can add fields. The existing tags and their meanings must never change.
 struct Hello: Equatable, Sendable {
     static let maxBytes = 4096
 
@@ -50,8 +51,8 @@ struct Hello: Equatable, Sendable {
         return bytes
     }
 
-    /// Names come from settings, which have limits of their own; this one only keeps the frame within its
-    /// bound.
+    /// Truncates a text field to 255 bytes, which keeps the frame within `maxBytes`. This is only a
+    /// safeguard, because the names come from settings that have their own length limits.
     private static func bounded(_ text: String) -> [UInt8] { Array(text.utf8.prefix(255)) }
 
     init(payload: [UInt8]) throws(HelloError) {
@@ -102,13 +103,15 @@ struct Hello: Equatable, Sendable {
         return fields
     }
 
-    /// Names go into logs and onto terminals, so a peer must not be able to send control characters.
+    /// Returns whether a received text field has 1 to 255 bytes and no control characters. These fields
+    /// appear in logs and on terminals, so a peer must not be able to inject control characters.
     private static func isPrintable(_ text: String) -> Bool {
         !text.isEmpty && text.utf8.count <= 255
             && text.unicodeScalars.allSatisfy { $0.value >= 0x20 && !(0x7F...0x9F).contains($0.value) }
     }
 }
 
+/// The reason why the payload of a hello frame could not be parsed.
 enum HelloError: Error, Equatable, CustomStringConvertible {
     case missing(String)
     case unreadable(String)

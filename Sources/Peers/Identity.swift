@@ -1,17 +1,21 @@
-/// Who this agent is to its peers.
+/// The identity that this agent presents to other agents in the hello, which is the first frame on every
+/// connection.
 public struct LocalIdentity: Equatable, Sendable {
-    /// Links between agents of different cluster names are refused.
+    /// The name of the cluster. Agents with different cluster names refuse each other's connections.
     public var clusterName: String
     public var nodeName: String
-    /// The persistent identity of the state directory: tells two machines apart that claim one name.
+    /// The persistent ID of this agent's state directory. It distinguishes two machines that claim the same
+    /// node name.
     public var instance: String
-    /// Drawn anew at each start: tells a restarted agent from the one before it.
+    /// A random number that is chosen at each start of the agent. It distinguishes a restarted agent from its
+    /// previous process.
     public var nonce: UInt64
     public var agentVersion: String
-    /// Where peers reach this node; sent along so that a node which was dialled by a seed address can be
-    /// entered under its own.
+    /// The address at which peers can reach this node. It is sent so that a peer that first connected through
+    /// a seed address (an entry of the `peers` setting) can record this node's own address.
     public var advertised: Endpoint?
-    /// The versions of the peer protocol that this agent speaks: its own and the one before.
+    /// The versions of the peer protocol that this agent supports: the current version, and the previous
+    /// version if there is one.
     public var versions: ClosedRange<UInt8>
 
     public init(
@@ -28,33 +32,35 @@ public struct LocalIdentity: Equatable, Sendable {
     }
 }
 
-/// The version of what agents say to each other.
+/// The version numbers of the protocol that agents use with each other.
 public enum PeerProtocol {
-    /// Raise it by one when a frame changes its meaning; `oldest` then follows one behind, never further,
-    /// so that a cluster can be upgraded node by node.
+    /// The newest protocol version. Increase it by one when the meaning of a frame changes, and set `oldest`
+    /// to the version just before it. Supporting both versions allows a cluster to be upgraded one node at a
+    /// time.
     public static let current: UInt8 = 1
     public static let oldest: UInt8 = 1
     public static var supported: ClosedRange<UInt8> { oldest...current }
 }
 
-/// Who is at the other end of a link, as its hello said.
+/// The identity of the agent at the other end of a connection, as stated in that agent's hello frame.
 ///
-/// The link proves that the peer holds the cluster's secret. Which member of the cluster it is, it only
-/// claims: any holder of the secret could claim any name.
+/// If the connection is authenticated with the cluster secret, the node name is only a claim: any holder of
+/// the secret could claim any name.
 public struct PeerIdentity: Hashable, Sendable {
     public var name: String
     public var instance: String
     public var nonce: UInt64
     public var agentVersion: String
-    /// Where the peer says that it can be reached.
+    /// The address at which the peer says that it can be reached.
     public var advertised: Endpoint?
-    /// The protocol version that both ends speak on this link.
+    /// The protocol version that both sides use on this connection.
     public var version: UInt8
-    /// Of the certificate by which it has proven its name; nil when it showed the secret.
+    /// The fingerprint of the public key in the peer's certificate, or nil if the peer authenticated with the
+    /// cluster secret.
     public var keyFingerprint: String?
 }
 
-/// A host, by name or address, and a port.
+/// A host name or IP address, together with a port.
 public struct Endpoint: Hashable, Comparable, Sendable, CustomStringConvertible {
     public var host: String
     public var port: UInt16
@@ -71,13 +77,14 @@ public struct Endpoint: Hashable, Comparable, Sendable, CustomStringConvertible 
     }
 }
 
-/// A peer that this agent shall keep a link to.
+/// A peer that this agent should stay connected to.
 public struct PeerTarget: Hashable, Sendable {
-    /// The name that must answer there; nil for a seed, whose name its hello tells.
+    /// The node name that the agent at `endpoint` must have. It is nil for a seed address, where the name is
+    /// not known until the peer identifies itself.
     public var name: String?
     public var endpoint: Endpoint
-    /// Every address that the host name stands for is a peer (`dns:name` in the setting `peers`), instead
-    /// of one peer that answers at any of them.
+    /// Whether each address that the host name resolves to is a separate peer (`dns:name` in the setting
+    /// `peers`). If false, all the addresses belong to a single peer.
     public var isGroup: Bool
 
     public init(name: String? = nil, host: String, port: UInt16, isGroup: Bool = false) {
@@ -87,7 +94,7 @@ public struct PeerTarget: Hashable, Sendable {
     }
 }
 
-/// Tells incoming links apart; never used twice by one process.
+/// Identifies an incoming connection. A process never reuses an ID.
 public struct ConnectionID: Hashable, Sendable, CustomStringConvertible {
     public let number: UInt64
 
@@ -96,15 +103,16 @@ public struct ConnectionID: Hashable, Sendable, CustomStringConvertible {
     public var description: String { "incoming \(number)" }
 }
 
-/// The link that a frame came on. Answers to it go back on the same one.
+/// The connection on which a frame arrived. The answer to a request is sent on the same connection as the
+/// request.
 public enum Via: Hashable, Sendable {
-    /// A link that this agent opened, to this address: the frame is an answer.
+    /// A connection that this agent opened to the given endpoint. Frames that arrive on it are answers.
     case outgoing(Endpoint)
-    /// A link that the peer opened: the frame is a request.
+    /// A connection that the peer opened. Frames that arrive on it are requests.
     case incoming(ConnectionID)
 }
 
-/// Which link a request goes out on.
+/// Selects the peer to send a request to, either by node name or by endpoint.
 public enum PeerKey: Hashable, Sendable {
     case name(String)
     case endpoint(Endpoint)

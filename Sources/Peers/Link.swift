@@ -1,14 +1,15 @@
 import Glibc
 import Platform
 
-/// How a link came to its end.
+/// The reason why a link, which is a TLS connection between two agents, was closed.
 enum LinkEnd: Equatable, CustomStringConvertible {
-    /// The other side ended it, or the network did.
+    /// The peer closed the connection, or the connection failed or timed out.
     case lost(String)
     case refused(RefusalReason)
-    /// The other end is this process.
+    /// The agent had connected to itself.
     case oneself
-    /// Our own wish: no longer needed, replaced, or shutting down.
+    /// This agent closed the link on purpose, because the link was no longer needed or was replaced, or
+    /// because the agent is shutting down.
     case dropped
 
     var description: String {
@@ -21,28 +22,34 @@ enum LinkEnd: Equatable, CustomStringConvertible {
     }
 }
 
-/// What a link tells its network. Every call may end the link.
+/// The callbacks through which a `Link` reports to the `PeerNetwork` that owns it. The owner may close the
+/// link during any callback.
 protocol LinkOwner: AnyObject {
-    /// Judges the hello of the other side.
+    /// Decides whether to accept the peer, based on the hello frame in which the peer identifies itself.
     func judge(_ hello: Hello, on link: Link) -> Verdict
     func isRevoked(_ peer: PeerIdentity) -> Bool
-    /// The refusal for a peer whose secret a rotation has replaced.
+    /// The refusal reason for a peer that uses an old cluster secret, which a rotation has replaced.
     var refusalOfRetiredSecret: RefusalReason { get }
     func opened(_ link: Link, _ peer: PeerIdentity)
     func received(_ payload: [UInt8], on link: Link, from peer: PeerIdentity)
-    /// Called once, just before the socket is closed.
+    /// Called once, just before the link's socket is closed.
     func willClose(_ link: Link)
-    /// Called once, after the socket is closed. `peer` is set when the link was open.
+    /// Called once, after the link's socket is closed. `peer` is nil if the link never completed its
+    /// handshake.
     func ended(_ link: Link, wasOpenTo peer: PeerIdentity?, _ end: LinkEnd)
-    /// `wantsWrite` has changed.
+    /// Called when the link's `wantsWrite` has changed, so that the owner can update the events that it waits
+    /// for.
     func interestChanged(_ link: Link)
 }
 
-/// One connection between two agents: connecting, TLS, hello, then frames both ways.
+/// One connection between two agents. A link connects over TCP, performs the TLS handshake, exchanges hello
+/// frames that identify both sides, and then carries messages in both directions.
 ///
-/// Never waits. Its owner calls `advance` when the socket is ready, sets the time limits, and closes
-/// nothing itself.
+/// No method blocks. The owner calls `advance` when the socket is ready, and enforces the timeouts. The link
+/// closes its socket itself.
 final class Link {
+    /// The stage that a link has reached. `securing` is the TLS handshake, and `greeting` is the exchange of
+    /// hello frames.
     enum Phase: Equatable {
         case connecting
         case securing
@@ -51,17 +58,20 @@ final class Link {
         case ended
     }
 
-    /// Reads per call of `advance`, so that one busy peer does not keep the others waiting.
+    /// The maximum number of reads in one call of `advance`, so that a busy peer cannot starve the other
+    /// links.
     private static let readsPerTurn = 16
-    /// Frames are handed to TLS in pieces of about this size: one record, one packet train.
+    /// The approximate number of bytes of queued frames that are passed to TLS in one write. This is the size
+    /// of one TLS record.
     private static let stagedBytes = 16 * 1024
     static let readBufferBytes = 16 * 1024
 
     let socket: Int32
     let direction: Via
-    /// Where the other end is, for the log.
+    /// The peer's address and port, for log messages.
     let remote: String
-    /// The secret that an outgoing link offers.
+    /// The cluster secret that this link offers if it is an outgoing link, or nil if only certificates are
+    /// used.
     let offeredSecret: ClusterSecret?
     private(set) var phase: Phase
     private(set) var wantsWrite: Bool
@@ -69,7 +79,7 @@ final class Link {
     private unowned let owner: any LinkOwner
     private let channel: TLSChannel
     private let local: LocalIdentity
-    /// `remote` without its port.
+    /// The peer's address without the port.
     private(set) lazy var remoteHost = SocketAddress(remote)?.host ?? remote
     private let limits: PeerLimits
     private var decoder = FrameDecoder(limit: Hello.maxBytes)
@@ -79,8 +89,8 @@ final class Link {
     private var isWriteBlocked = false
     private var isReadBlockedByWrite = false
 
-    /// Takes over a non-blocking socket, which it closes at its end. nil (and the socket closed) when
-    /// memory is out.
+    /// Creates a link that takes ownership of a non-blocking socket, and closes the socket when the link
+    /// ends. If memory is exhausted, closes the socket and returns nil.
     init?(
         socket: Int32, direction: Via, remote: String, isConnected: Bool, tls: TLSContext,
         local: LocalIdentity, limits: PeerLimits, owner: any LinkOwner
@@ -104,22 +114,25 @@ final class Link {
     }
 
     var peer: PeerIdentity? { if case .open(let peer) = phase { peer } else { nil } }
-    /// The secret by which both ends have proven themselves; nil before that, and with certificates.
+    /// The cluster secret with which both sides authenticated. It is nil before the TLS handshake is
+    /// complete, after the link has ended, and if certificates were used.
     var secret: ClusterSecret? { isTalking ? channel.secret : nil }
 
-    /// Queues one message and sends what the socket takes.
+    /// Queues one message, and sends as much of the queue as the socket accepts without blocking.
     func send(_ payload: [UInt8], _ key: CoalescingKey?) -> SendOutcome {
         guard case .open(let peer) = phase else { return .noLink }
         guard payload.count + 2 <= limits.frameBytes else { return .refused }
         let outcome = queue.push(
             Frame(version: peer.version, kind: .message, payload: payload).encoded, key: key)
-        // A full socket will say so when it has room again; asking it before is a wasted call.
+        // Do not try to write while the socket's buffer is full. The event loop calls `advance` when there is
+        // room again.
         if !isWriteBlocked { flush() }
         refreshInterest()
         return outcome
     }
 
-    /// Does all that the socket allows now.
+    /// Makes as much progress as possible without blocking: connects, continues the handshake, writes queued
+    /// frames, and reads incoming frames.
     func advance(into buffer: UnsafeMutableRawBufferPointer) {
         if phase == .connecting { finishConnecting() }
         if phase == .securing { secure() }
@@ -128,11 +141,13 @@ final class Link {
         refreshInterest()
     }
 
-    /// Ends the link and tells its owner. `farewell` is said if the socket takes it at once.
+    /// Closes the link, and notifies its owner. If `farewell` is given, first sends that refusal reason to
+    /// the peer, provided that the write does not block.
     func end(_ end: LinkEnd, farewell: RefusalReason? = nil) {
         guard phase != .ended else { return }
         if isTalking {
-            // Only between whole records: half a frame followed by a farewell would be garbage.
+            // Send the refusal only if no other frame is partly written. Otherwise the peer would read the
+            // refusal as the rest of that frame.
             if let farewell, stagedStart == staged.count {
                 _ = channel.write(Farewell.frame(farewell).encoded[...])
             }
@@ -145,7 +160,7 @@ final class Link {
         owner.ended(self, wasOpenTo: wasOpenTo, end)
     }
 
-    // MARK: Beginning
+    // MARK: Connecting and handshake
 
     private func finishConnecting() {
         if let error = Sockets.connectionError(socket) { return end(.lost(error.reason)) }
@@ -260,8 +275,9 @@ final class Link {
         }
     }
 
-    /// Makes sure that there are bytes to write, if there are frames. What is staged can no longer be
-    /// replaced by something newer, so it is little.
+    /// Refills the write buffer `staged` from the send queue if the buffer is used up, and returns whether
+    /// there are bytes to write. The buffer is kept small, because a frame that has left the queue can no
+    /// longer be replaced by a newer frame.
     private func stage() -> Bool {
         if stagedStart < staged.count { return true }
         isWriteBlocked = false
@@ -273,7 +289,7 @@ final class Link {
         return !staged.isEmpty
     }
 
-    // MARK: Ending
+    // MARK: Closing
 
     private func refuse(_ reason: RefusalReason) { end(.refused(reason), farewell: reason) }
 
@@ -281,7 +297,9 @@ final class Link {
         switch failure {
         case .socket(let code): end(.lost(SystemError(call: "link", code: code).reason))
         case .retiredSecret: end(.refused(owner.refusalOfRetiredSecret))
-        // Who dials has heard the listener's proof before the listener judges the dialler's.
+        // In TLS 1.3, the connecting side finishes its handshake before the listener has verified that side's
+        // credentials. The listener's rejection can therefore arrive after the handshake, at any time until
+        // the link is open.
         case .refusedUs(let why): end(.refused(peer == nil ? .proofRefused(why) : .malformed("\(why) (TLS)")))
         case .refused(let reason): end(.refused(reason))
         }

@@ -1,18 +1,19 @@
 import Glibc
 import Platform
 
-/// What the kernel is told about the sockets of links.
+/// Sets the TCP options on the sockets that connect agents to each other.
 enum LinkSocket {
-    // Glibc's module leaves these out; the numbers are Linux's own, in netinet/tcp.h.
+    // Swift's Glibc module does not export these TCP options. The numbers are from Linux's netinet/tcp.h.
     private static let keepIdle: Int32 = 4
     private static let keepInterval: Int32 = 5
     private static let userTimeout: Int32 = 18
     private static let notSentLowWater: Int32 = 25
 
-    /// How long an idle link is left alone before the kernel asks whether the other machine is still there.
+    /// How long a connection may be idle before the kernel sends TCP keepalive probes, in seconds.
     static let idleSeconds: Int32 = 5
-    /// Bytes that the kernel takes beyond what is on its way. What is still in our queue can be replaced by
-    /// newer words; what the kernel has cannot.
+    /// The limit on unsent bytes in the kernel's socket buffer (TCP_NOTSENT_LOWAT). The limit is small
+    /// because a message in the agent's own send queue can still be replaced by a newer one, while a message
+    /// in the kernel's buffer cannot.
     static let unsentBytes: Int32 = 32 * 1024
 
     static func prepare(_ socket: Int32, _ limits: PeerLimits) throws(SystemError) {

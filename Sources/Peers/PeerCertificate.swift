@@ -1,18 +1,20 @@
 internal import COpenSSL
 internal import Platform
 
-/// What proves one member, and the authority that must have signed the others'.
+/// The certificate and private key with which this member authenticates to its peers, together with the
+/// certificate authorities (CAs) that it trusts to sign the peers' certificates.
 public struct PeerCertificate: Sendable {
-    /// Where it comes from, as the settings say; the texts are paths.
+    /// The configured source of the member's certificate. All strings are file paths.
     public enum Source: Equatable, Sendable {
-        /// An operator makes and renews it.
+        /// The operator supplies the certificate and its key as files, and renews them.
         case files(certificate: String, key: String, authorities: String)
-        /// It is issued here, with the key of one of the authorities.
+        /// This node issues its own certificate, and signs it with the private key of one of the trusted CAs.
         case authority(key: String, authorities: String)
-        /// It is issued here, by the authority that follows from the cluster's secret.
+        /// This node issues its own certificate, and signs it with a CA that is derived from the cluster
+        /// secret.
         case secret(ClusterSecret)
 
-        /// What a person does when it is about to end.
+        /// The advice to show to the operator when a certificate from this source is about to expire.
         public var remedy: String {
             switch self {
             case .files(let certificate, _, _): "put a new certificate into \(certificate)"
@@ -24,7 +26,8 @@ public struct PeerCertificate: Sendable {
         }
     }
 
-    /// Whose it is.
+    /// The member that a certificate belongs to, identified by its node name and the ID of its state
+    /// directory (`instance`).
     public struct Holder: Sendable {
         let name: String
         let instance: String
@@ -35,24 +38,27 @@ public struct PeerCertificate: Sendable {
     public let source: Source
     let holder: Holder
     let pair: KeyPair
-    /// In PEM form, with their lists of what is revoked.
+    /// The trusted CA certificates and their certificate revocation lists, in PEM form.
     public let authorities: [UInt8]
-    /// When it was read or issued, in seconds since 1970.
+    /// The time at which the certificate was read or issued, in seconds since 1970.
     private let obtained: Int64
-    /// When it or an authority in its chain ends, in seconds since 1970. Peers accept it for seven days more.
+    /// The earliest expiry time of the certificate and the CA certificates in its chain, in seconds since
+    /// 1970. Peers still accept the certificate for seven days after this time.
     public private(set) var end: Int64 = 0
-    /// Of its public key, by which it is revoked.
+    /// The fingerprint of the certificate's public key. The cluster revokes a certificate by recording this
+    /// fingerprint.
     public private(set) var keyFingerprint: String?
-    /// Postgres knows a client by that alone; peers also by its other names.
+    /// Whether the certificate's common name is the node name. Postgres identifies a client only by the
+    /// common name, while peers also accept a subject alternative name.
     public private(set) var isNamedByCommonName = false
 
-    /// In PEM form, with the private key behind it.
+    /// The certificate followed by its private key, in PEM form.
     public var textWithKey: [UInt8] { pair.certificate + [UInt8(ascii: "\n")] + pair.key }
 
-    /// Reads or issues it, and judges it as a peer would.
+    /// Reads or issues the certificate, and verifies it in the same way as a peer would.
     ///
-    /// - Parameter now: seconds since 1970.
-    /// - Throws: `CertificateError`, which names the setting and says what would be right.
+    /// - Parameter now: The current time, in seconds since 1970.
+    /// - Throws: A `CertificateError`, which names the setting at fault and says how to correct it.
     public init(_ source: Source, for holder: Holder, at now: Int64) throws {
         (self.source, self.holder, obtained) = (source, holder, now)
         do {
@@ -66,7 +72,8 @@ public struct PeerCertificate: Sendable {
         isNamedByCommonName = context.hasCommonName(holder.name)
     }
 
-    /// The one that takes its place; nil when no file has changed and none is due. Reads files.
+    /// Returns the certificate that should replace this one, or nil if no file has changed and no renewal is
+    /// due. This method reads files, so it can block.
     public func successor(at now: Int64) throws -> PeerCertificate? {
         let next = try PeerCertificate(source, for: holder, at: now)
         if next.hasOtherAuthorities(than: self) || next.pair.key != pair.key { return next }
@@ -74,7 +81,8 @@ public struct PeerCertificate: Sendable {
         return now / Authority.period > obtained / Authority.period ? next : nil
     }
 
-    /// Whether whom this one accepts may be somebody else than whom that one does.
+    /// Returns whether this certificate and `other` come with different trusted CAs, so that they may accept
+    /// different peers.
     func hasOtherAuthorities(than other: PeerCertificate) -> Bool {
         if case .secret = source { source != other.source } else { authorities != other.authorities }
     }

@@ -1,22 +1,30 @@
 import Platform
 
-/// A host name each of whose addresses is a peer.
+/// A host name that stands for several peers, one at each of its addresses. It comes from a `dns:name` entry
+/// in the `peers` setting.
 final class Group {
     let endpoint: Endpoint
-    /// As of the last good look-up.
+    /// The peers' addresses from the last successful DNS lookup, plus earlier addresses that still had an
+    /// open connection at that time.
     var members: [Endpoint] = []
     var timer: TimerID?
-    /// Why the last look-up failed; logged when it changes.
+    /// The reason why the last DNS lookup failed, or nil if it succeeded. The reason is logged only when it
+    /// changes.
     var failure: String?
 
     init(endpoint: Endpoint) { self.endpoint = endpoint }
 }
 
+/// Opens and retries the outgoing links (TLS connections) to peers. Each peer endpoint has one `Dialer`,
+/// which holds the state of the attempts.
 extension PeerNetwork {
     // MARK: What to dial
 
-    /// Ending a link tells the delegate, who may set other peers there and then: `isCurrent` says that this
-    /// has not happened.
+    /// Adds, updates and removes dialers to match `wanted`, which maps each endpoint to the node name that is
+    /// expected there, if known.
+    ///
+    /// Closing a link notifies the delegate, which may call `setPeers` again from within the callback.
+    /// `isCurrent` then returns false, so that this outdated call makes no more changes.
     func setDialers(_ wanted: [Endpoint: String?], while isCurrent: () -> Bool) {
         for (endpoint, dialer) in dialers where wanted[endpoint] == nil && isCurrent() { drop(dialer) }
         for (endpoint, name) in wanted.sorted(by: { $0.key < $1.key }) where isCurrent() {
@@ -28,9 +36,10 @@ extension PeerNetwork {
             }
             guard dialer.expected != name else { continue }
             dialer.expected = name
-            // The one who answers there is not the one who should.
+            // Close the link if the connected peer does not have the newly expected name.
             if let name, let peer = dialer.link?.peer, peer.name != name { dialer.link?.end(.dropped) }
-            // With a name it comes before one that has none.
+            // Reactivate a dialer that was idle as a duplicate, because a dialer with an expected name takes
+            // precedence over one without.
             if case .duplicate = dialer.standing { dialer.standing = .active }
             if dialer.link == nil { dialSoon(dialer) }
         }
@@ -82,8 +91,9 @@ extension PeerNetwork {
         }
     }
 
-    /// New addresses are dialled. One that the name no longer gives is kept while its link is open: a name
-    /// server that forgets a peer must not cut it off.
+    /// Updates a group with the result of a DNS lookup, and connects to the new addresses. An address that is
+    /// missing from the result is kept while its link is open, so that a faulty name server cannot disconnect
+    /// a working peer.
     private func found(_ addresses: [SocketAddress], for group: Group) {
         let found = addresses.prefix(limits.groupAddresses).map {
             Endpoint(host: $0.host, port: group.endpoint.port)
@@ -103,9 +113,11 @@ extension PeerNetwork {
 
     // MARK: Attempts
 
-    /// One attempt now, unless there is a link, one under way, or no sense in it.
+    /// Starts a connection attempt. Does nothing if the dialer already has a link or an attempt in progress,
+    /// was removed, or is not active.
     ///
-    /// - Parameter former: the address at which the present secret was just refused, to offer the former one.
+    /// - Parameter former: An address that has just refused the current cluster secret. If given, the attempt
+    ///   goes to that address and offers the previous secret.
     func dial(_ dialer: Dialer, withFormerAt former: SocketAddress? = nil) {
         guard !isClosed, dialers[dialer.endpoint] === dialer else { return }
         guard dialer.link == nil, dialer.standing == .active else { return }
@@ -132,11 +144,13 @@ extension PeerNetwork {
         }
     }
 
-    /// A sign of life from a peer that has no open link: not worth waiting for the next attempt.
+    /// Schedules a connection attempt as soon as possible, skipping the backoff delay. This is called when an
+    /// attempt has become likely to succeed, for example because the peer has just connected to this agent.
     func dialSoon(_ dialer: Dialer) {
         let sinceLast = dialer.lastAttempt.map { $0.elapsed }
         let wait = sinceLast.map { max(.zero, limits.firstRetry - $0) } ?? .zero
-        // An attempt that has just begun is as good as a new one.
+        // Abandon a pending TCP connect only if it is older than `firstRetry`. A more recent attempt is as
+        // likely to succeed as a new one.
         if wait == .zero, dialer.link?.phase == .connecting { dialer.link?.end(.dropped) }
         if dialer.link == nil { retry(dialer, after: wait) }
     }
@@ -160,8 +174,8 @@ extension PeerNetwork {
         }
     }
 
-    /// Asks for fresh addresses of a name while it cannot be reached; the last good ones are dialled
-    /// meanwhile.
+    /// Starts a DNS lookup of the dialer's host name, unless a lookup is running or was done recently.
+    /// Connection attempts use the last known addresses until the result arrives.
     private func lookUpIfStale(_ dialer: Dialer) {
         guard !dialer.isLiteral, !dialer.isLookingUp else { return }
         let now = BootClock.now()

@@ -1,13 +1,16 @@
 import Glibc
 import Platform
 
+/// Manages the life cycle of links, which are the TLS connections between agents: their creation, their
+/// timeouts, and what happens when they open and close.
 extension PeerNetwork {
-    /// Takes over a socket: sets it up, makes a link of it and watches it. nil (and the socket closed) when
-    /// that cannot be done.
+    /// Creates a link that takes ownership of `socket`, and registers the socket with the event loop. On
+    /// failure, closes the socket and returns nil.
     func begin(
         _ socket: Int32, direction: Via, remote: String, isConnected: Bool = true, context: TLSContext? = nil
     ) -> Link? {
-        // A connection that is gone already has no options; anything else shows at its first use.
+        // Setting the options can fail if the connection is already closed. Ignore errors here, because a
+        // broken socket fails at its first read or write.
         try? LinkSocket.prepare(socket, limits)
         let link = Link(
             socket: socket, direction: direction, remote: remote, isConnected: isConnected,
@@ -31,7 +34,8 @@ extension PeerNetwork {
         }
     }
 
-    /// Ends an outgoing link that is not connected by then; one that is gets its time for the greeting.
+    /// Closes an outgoing link if its TCP connection is not established within `limit`. If the connection is
+    /// established by then, the handshake timeout starts instead.
     func setConnectDeadline(of link: Link, _ limit: Duration) {
         setDeadline(of: link, limit) { [weak self] link in
             if link.phase == .connecting {
@@ -42,7 +46,8 @@ extension PeerNetwork {
         }
     }
 
-    /// Ends a link whose other side has not said hello by then.
+    /// Closes a link if the peer's hello frame, which completes the handshake, does not arrive within
+    /// `limits.handshake`.
     func setGreetingDeadline(of link: Link) {
         let limit = limits.handshake
         setDeadline(of: link, limit) { $0.end(.lost("the peer did not begin the handshake within \(limit)")) }
@@ -64,7 +69,8 @@ extension PeerNetwork: LinkOwner {
     func judge(_ hello: Hello, on link: Link) -> Verdict {
         let verdict = judgeNames(hello, on: link)
         if verdict == .refused(.ownName(local.nodeName, instance: local.instance)) {
-            // The delegate may set other peers, which must not end this link in the middle of its greeting.
+            // Notify the delegate later, from a timer. The delegate may call `setPeers`, which could
+            // otherwise close this link in the middle of its handshake.
             loop.after(.zero) { [weak self, host = link.remoteHost, via = link.direction] in
                 self?.delegate?.metNamesake(
                     nonce: hello.nonce, advertised: hello.advertised, host: host, via: via)
@@ -126,8 +132,8 @@ extension PeerNetwork: LinkOwner {
 
     private func openedByPeer(_ link: Link, _ peer: PeerIdentity, _ connection: ConnectionID) {
         strangers.removeAll { $0.connection == connection }
-        // An earlier link of the same process is left alone: it may have two for a moment, and which of
-        // them it keeps is for it to say. One that it has forgotten ends by the kernel's questions.
+        // Do not close an earlier link from the same peer process. The peer may briefly have two links, and
+        // only the peer chooses which to keep. TCP keepalive closes a link that the peer has abandoned.
         guests[connection] = link
         delegate?.connected(peer, via: link.direction)
         let kin = dialers.values.filter { $0.expected == peer.name || $0.endpoint == peer.advertised }
@@ -150,8 +156,9 @@ extension PeerNetwork: LinkOwner {
             delegate?.connected(peer, via: link.direction)
             return
         }
-        // One link is enough. The dialer that was told the name stays; among equals, the one that was
-        // first. For the delegate nothing has changed.
+        // Two dialers have reached the same agent, so close one of the links. Prefer the dialer that has an
+        // expected node name, and otherwise the dialer that connected first. The delegate is not notified,
+        // because the peer stays connected.
         let loser = dialer.expected != nil && twin.expected == nil ? twin : dialer
         loser.standing = .duplicate(of: peer)
         loser.link?.end(.dropped)
@@ -179,7 +186,8 @@ extension PeerNetwork: LinkOwner {
         if let peer, !dialers.values.contains(where: { $0.isLinked(to: peer) }) { lost(peer, link, end) }
     }
 
-    /// The last link of our own to a peer is gone.
+    /// Handles the loss of the last outgoing link to a peer. Reactivates the dialers that were idle as
+    /// duplicates of that link, and notifies the delegate.
     private func lost(_ peer: PeerIdentity, _ link: Link, _ end: LinkEnd) {
         for dialer in dialers.values {
             guard case .duplicate(let original) = dialer.standing, original.name == peer.name else {
@@ -192,7 +200,8 @@ extension PeerNetwork: LinkOwner {
         delegate?.disconnected(peer, via: link.direction)
     }
 
-    /// Says once why a peer cannot be reached, and again when the reason is another one.
+    /// Logs why a peer cannot be reached, unless the same reason was already logged since the last successful
+    /// connection.
     func tellFailure(_ dialer: Dialer, _ reason: String) {
         guard dialer.isNewFailure(reason) else { return }
         var fields = [("address", "\(dialer.endpoint)"), ("reason", reason)]

@@ -1,23 +1,27 @@
 import Glibc
 import Platform
 
-/// An incoming link that has not said hello.
+/// An incoming connection that has not completed the handshake, so that the peer's identity is not known yet.
 struct Stranger {
     let link: Link
-    /// Without the port: what the limit per address counts.
+    /// The source IP address, without the port. `PeerLimits.strangersPerAddress` counts connections by this
+    /// value.
     let host: String
     let connection: ConnectionID
 }
 
+/// Accepts incoming connections from peers, and protects the agent against connection floods.
 extension PeerNetwork {
-    /// Connections that are taken per readiness of a listener; more wait for the next round of the loop.
+    /// The maximum number of connections that are accepted each time a listening socket becomes readable.
+    /// Further connections wait for the next iteration of the event loop.
     private static let acceptsPerTurn = 64
-    /// How long a listener rests when the process is out of descriptors or memory, or the port is flooded.
+    /// How long to stop accepting connections when the process is out of descriptors or memory, or when the
+    /// port is flooded.
     private static let acceptPause: Duration = .milliseconds(100)
 
-    /// Begins to listen.
+    /// Starts listening for connections from peers.
     ///
-    /// - Throws: `PeerListenError`, which names the address and the port.
+    /// - Throws: A `PeerListenError`, which names the address and the port.
     public func start() throws(PeerListenError) {
         let addresses = SocketAddress.listening(on: listenOn.host, port: listenOn.port)
         guard !addresses.isEmpty else {
@@ -61,8 +65,8 @@ extension PeerNetwork {
         }
     }
 
-    /// Leaves waiting connections alone for a moment. They keep the listener readable, so that a loop which
-    /// watched it would spin.
+    /// Stops accepting connections on `listener` for `acceptPause`. The event loop must ignore the socket
+    /// during the pause, because pending connections keep it readable and the loop would spin.
     private func rest(_ listener: Int32) {
         loop.change(listener, [])
         loop.after(PeerNetwork.acceptPause) { [weak self] in
@@ -87,8 +91,12 @@ extension PeerNetwork {
         link.advance(into: readBuffer)
     }
 
-    /// A flood from anywhere must not use up what peers need to come back: whoever is at an address that
-    /// we dial ourselves is counted apart. A certificate costs us a signature for each.
+    /// Returns whether the rate limit allows a TLS handshake with `host`. Addresses that this agent itself
+    /// connects to have a separate quota, so that a flood from other addresses cannot keep real peers from
+    /// reconnecting.
+    ///
+    /// The quota for other addresses is reduced to a quarter if this agent uses a certificate, because each
+    /// handshake then costs a signature.
     private func mayGreet(_ host: String) -> Bool {
         let now = BootClock.now()
         return isDialled(host)
@@ -100,8 +108,10 @@ extension PeerNetwork {
         dialers.values.contains { $0.addresses.contains { $0.host == host } }
     }
 
-    /// An honest stranger is done in milliseconds, so the one that has stood there longest is the one to
-    /// send away; but before those at addresses of peers any other.
+    /// Closes an unfinished incoming connection if their number has reached the limit for `host` or the
+    /// overall limit. The oldest is closed, because a genuine peer completes the handshake in milliseconds.
+    /// For the overall limit, connections from unknown addresses are closed before those from the addresses
+    /// of peers.
     private func makeRoom(for host: String) {
         let sameHost = strangers.filter { $0.host == host }
         if sameHost.count >= limits.strangersPerAddress {

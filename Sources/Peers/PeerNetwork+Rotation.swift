@@ -1,6 +1,10 @@
 import Platform
 
-/// Moves the links from one secret to the next (peers: Rotation of the secret).
+/// Moves the links (the TLS connections between agents) to a new cluster secret after a rotation, without
+/// interrupting communication (peers: Rotation of the secret).
+///
+/// An outgoing link that uses the old secret is replaced by a *successor*, which is a second link to the same
+/// peer that uses the new secret. A member is *behind* if it may not have received the new secret yet.
 extension PeerNetwork {
     var refusalOfRetiredSecret: RefusalReason {
         .retiredSecret(file: ring?.file ?? "cluster_secret_file", node: local.nodeName)
@@ -11,7 +15,8 @@ extension PeerNetwork {
         return ring.accepts(secret, from: peer)
     }
 
-    /// Ends an open link whose secret is no longer valid for its peer. A member gets time to replace it.
+    /// Closes an open link if its secret is no longer valid for its peer. If the peer is a cluster member,
+    /// the link is closed only after `limits.replacement`, so that a replacement link can open first.
     func review(_ link: Link) {
         guard let peer = link.peer, !isSecretValid(of: link, for: peer) else { return }
         guard ring?.isMember(peer) == true else {
@@ -29,10 +34,11 @@ extension PeerNetwork {
         }
     }
 
-    // MARK: Successors
+    // MARK: Replacement links
 
-    /// Dials a successor with the present secret, once either end is about to end the link. Before that the
-    /// peer may lack the secret, and would log a refusal.
+    /// Opens a replacement link with the current secret, if the dialer's link uses an older secret that one
+    /// of the two sides no longer accepts. An earlier attempt would be premature: the peer might not have the
+    /// new secret yet, and would log a refusal.
     func replaceIfOutdated(_ dialer: Dialer) {
         guard !isClosed, dialer.successor == nil, dialer.successorTimer == nil, let ring,
             let link = dialer.link, let peer = link.peer, let secret = link.secret, secret != ring.current,
@@ -54,10 +60,12 @@ extension PeerNetwork {
         }
     }
 
-    /// Requests go out on the successor from now on. The delegate notices nothing.
+    /// Makes the newly opened `successor` the dialer's link, so that new requests use it. The old link stays
+    /// open briefly for outstanding answers. The delegate is not notified.
     func promote(_ successor: Link, to peer: PeerIdentity, of dialer: Dialer) {
         guard let link = dialer.link, dialer.isLinked(to: peer) else {
-            // Another process answers there now, so the usual way must find it.
+            // The old link is gone, or the replacement has reached a different process. Close both links, and
+            // let the normal reconnection find the peer.
             dialer.link?.end(.dropped)
             return successor.end(.dropped)
         }
@@ -73,9 +81,10 @@ extension PeerNetwork {
         dialer.successorTimer = nil
     }
 
-    // MARK: Ends
+    // MARK: Closed links
 
-    /// Takes the end of a link that a rotation accounts for. Nobody is told of such an end.
+    /// Handles a closed link if the closing was an expected part of a secret rotation, and returns whether
+    /// that was the case. Such a closing is neither logged nor reported to the delegate.
     func isEndPartOfRotation(_ link: Link, _ end: LinkEnd) -> Bool {
         if let timer = expiries.removeValue(forKey: ObjectIdentifier(link)) { loop.cancel(timer) }
         if let place = replaced.firstIndex(where: { $0 === link }) {
@@ -94,10 +103,14 @@ extension PeerNetwork {
         return dialsWithOtherSecret(dialer, after: reason)
     }
 
-    /// Offers the former secret where the present one was refused and a member that is behind may answer.
-    /// Only the hello tells who answers at a seed's address.
+    /// Retries with the previous secret if the peer rejected the current secret and may not have received it
+    /// yet. Returns whether a retry was started.
+    ///
+    /// If the peer's name is unknown, as for a seed address, the retry is made whenever any member may lack
+    /// the current secret.
     private func dialsWithOtherSecret(_ dialer: Dialer, after reason: RefusalReason) -> Bool {
-        // A listener that has a certificate answers an unknown secret with that.
+        // A listener that has a certificate responds to an unknown secret by presenting the certificate. This
+        // side reports that response as `.noSecret`.
         let isUnknown = if case .proofRefused = reason { true } else { reason == .noSecret }
         guard isUnknown, !dialer.offersFormer, formerTLS != nil, let ring,
             dialer.expected.map({ ring.behind.contains($0) }) ?? !ring.behind.isEmpty
@@ -107,8 +120,9 @@ extension PeerNetwork {
         return true
     }
 
-    /// How long a dialer waits after a refusal. A member may have got the present secret during an attempt
-    /// with the former one, or this node may have: the next attempt succeeds then.
+    /// Returns the delay before a refused link is retried. The delay is short if the link went to a known
+    /// member and did not offer the current secret. In that case the member or this node may have received
+    /// the current secret during the attempt, so the next attempt is likely to succeed.
     func waitAfterRefusal(of link: Link, _ dialer: Dialer) -> Duration {
         let isOutdated = ring.map { $0.current != link.offeredSecret } ?? false
         return isOutdated && dialer.expected != nil ? limits.longestRetry : limits.refusedRetry

@@ -1,77 +1,94 @@
 public import Platform
 
-/// What the network of links tells the agent, on the loop's thread. Any call may send, answer or set peers.
+/// The callbacks through which `PeerNetwork` reports to the agent. They are called on the event loop's
+/// thread, and may themselves call `send`, `answer` or `setPeers`.
 public protocol PeerNetworkDelegate: AnyObject {
     func received(_ frame: [UInt8], from peer: PeerIdentity, via: Via)
-    /// A link is open. Of our own links to one process (two addresses may lead to it) only the first is
-    /// told, and `disconnected` only for the last.
+    /// Called when a link (a TLS connection to or from a peer) has opened. Two addresses can lead to the same
+    /// peer process. For outgoing links to one process, `connected` is called only for the first link, and
+    /// `disconnected` only for the last.
     func connected(_ peer: PeerIdentity, via: Via)
     func disconnected(_ peer: PeerIdentity, via: Via)
-    /// `address` is where the refused one is, or was dialled.
+    /// Called when either side has refused a link. `address` is the address that the peer connected from, or
+    /// that was dialled.
     ///
-    /// - Parameter heldBack: nil when people have been told of one like it a moment ago; else how many were
-    ///   not told since the last that was.
+    /// - Parameter heldBack: Nil if this refusal should not be logged, because of the rate limit on refusals.
+    ///   Otherwise, the number of refusals that were suppressed since the last logged one.
     func refused(_ reason: RefusalReason, address: String, heldBack: UInt64?)
-    /// Another running agent has this one's name and instance, so one of the two machines is a copy. The
-    /// link is refused. `host` is where that agent connected from, or was dialled.
+    /// Called when another running agent has the same node name and state directory ID (`instance`) as this
+    /// agent, which means that one of the two machines is a copy. The link is refused. `host` is the address
+    /// that the other agent connected from, or that was dialled.
     func metNamesake(nonce: UInt64, advertised: Endpoint?, host: String, via: Via)
 }
 
-/// The authenticated, encrypted links of this agent to all others (peers: The links).
+/// Maintains the authenticated, encrypted connections, called links, between this agent and all other agents
+/// (peers: The links).
 ///
-/// Each agent opens one link to each peer; its requests go out on that one and their answers come back on
-/// it. The peers' requests come in on the links that they opened. Everything here MUST be called on the
-/// loop's thread, and nothing here waits.
+/// Each agent opens one outgoing link to each peer, on which it sends its requests and receives their
+/// answers. Requests from a peer arrive on the link that the peer opened. All methods MUST be called on the
+/// event loop's thread, and none of them blocks.
 public final class PeerNetwork {
     public weak var delegate: (any PeerNetworkDelegate)?
-    /// Whether a key no longer proves a name; asked at each hello and each frame.
+    /// Returns whether the certificate key with this fingerprint has been revoked for the named node. It is
+    /// called during each handshake and for each received message.
     public var revokes: (_ name: String, _ keyFingerprint: String) -> Bool = { _, _ in false }
-    /// The names of the peers that are dialled more often while they have no link.
+    /// The names of the peers that get more frequent connection attempts while they are disconnected.
     public var urgentPeers: [String] = []
     public let limits: PeerLimits
 
     let loop: EventLoop
     let local: LocalIdentity
     private(set) var tls: TLSContext
-    /// For dialling with the former secret; nil while that is valid for nobody.
+    /// The TLS context for connecting with the previous cluster secret during a rotation. It is nil if no
+    /// previous secret is valid.
     private(set) var formerTLS: TLSContext?
     private var proof: Proof
-    /// Nil until `use` is called.
+    /// The current, previous and retired cluster secrets. The value is nil until `use` is called.
     private(set) var ring: SecretRing?
-    /// Outgoing links that have a successor, and only wait for the answers that are on their way.
+    /// The outgoing links that were replaced during a secret rotation. They stay open briefly to receive
+    /// outstanding answers.
     var replaced: [Link] = []
-    /// When the links end whose secret is no longer valid for their peer.
+    /// The timers that close links with an outdated cluster secret, keyed by link.
     var expiries: [ObjectIdentifier: TimerID] = [:]
     let resolver: Resolver
     let listenOn: Endpoint
-    /// One for all links: a read is taken apart before the next one.
+    /// The read buffer that all links share. Sharing is safe because each link copies the bytes out before
+    /// the next read.
     let readBuffer = UnsafeMutableRawBufferPointer.allocate(byteCount: Link.readBufferBytes, alignment: 16)
     var random = SystemRandomNumberGenerator()
     var isClosed = false
 
     var listeners: [Int32] = []
+    /// The incoming links that have not completed the handshake, oldest first.
     var strangers: [Stranger] = []
+    /// The incoming links that have completed the handshake.
     var guests: [ConnectionID: Link] = [:]
     var lastConnection: UInt64 = 0
     var accepts = RateLimit()
-    /// Handshakes begun with strangers: at addresses of peers, and at all others.
+    /// The rate limit for incoming handshakes from the addresses of known peers. `greetings` is the rate
+    /// limit for all other addresses.
     var greetingsOfPeers = RateLimit()
     var greetings = RateLimit()
 
-    /// By what was asked for; a group's addresses have dialers of their own.
+    /// The state of the outgoing link to each endpoint that was passed to `setPeers`. A host name that stands
+    /// for several peers has one dialer for each of its addresses.
     var dialers: [Endpoint: Dialer] = [:]
     var groups: [Endpoint: Group] = [:]
     var refusals: RefusalLog
-    /// Counts the calls of `setPeers`.
+    /// The number of calls of `setPeers` so far. It lets a call detect that a nested call from the delegate
+    /// has superseded it.
     private var generation: UInt64 = 0
-    /// Time limits of links that are not open yet.
+    /// The connect and handshake timers of links that are not open yet, keyed by link.
     var deadlines: [ObjectIdentifier: TimerID] = [:]
 
+    /// Creates the network. It does not listen until `start` is called.
+    ///
     /// - Parameters:
-    ///   - listen: host `*` for every address of the machine, or a numeric address; port 0 for any.
-    ///   - resolver: ended with the network.
-    /// - Throws: `CertificateError` when peers would not accept the certificate; `TLSError` when OpenSSL
-    ///   cannot be set up.
+    ///   - listen: The address to listen on. The host is a numeric address, or `*` for all addresses of the
+    ///     machine. Port 0 lets the kernel choose a port.
+    ///   - resolver: The DNS resolver, which `close` stops.
+    /// - Throws: `CertificateError` if peers would not accept the certificate, or `TLSError` if OpenSSL
+    ///   cannot be initialized.
     public init(
         loop: EventLoop, identity: LocalIdentity, proof: Proof, listen: Endpoint,
         resolver: Resolver, limits: PeerLimits = PeerLimits()
@@ -88,8 +105,9 @@ public final class PeerNetwork {
 
     deinit { readBuffer.deallocate() }
 
-    /// From now on links are begun with another proof. Those that are open go on, unless other authorities
-    /// or another key count now: then both ends have to prove themselves again.
+    /// Switches to new credentials for all future links. Open links stay open, unless the certificate's key
+    /// or the trusted certificate authorities have changed. In that case all links are closed, so that both
+    /// sides authenticate again.
     public func renew(_ proof: Proof) throws {
         let former = self.proof.certificate
         try prove(by: proof, ring)
@@ -100,7 +118,8 @@ public final class PeerNetwork {
         for link in links { link.end(.dropped) }
     }
 
-    /// From now on the ring's secrets take the place of the proof's (peers: Rotation of the secret).
+    /// Switches to the cluster secrets in `next`, which take precedence over the secret in `proof`. Links
+    /// that use a secret that is no longer valid are replaced or closed (peers: Rotation of the secret).
     public func use(_ next: SecretRing) throws {
         guard !isClosed, next != ring else { return }
         let isOtherSecret = next.current != ring?.current || next.former != ring?.former
@@ -117,7 +136,8 @@ public final class PeerNetwork {
         var used = proof
         if let ring {
             used.secret = ring.current
-            // Whoever has a replaced secret could issue a certificate of the authority that follows from it.
+            // Stop using certificates that are derived from a replaced secret. Anyone who has the old secret
+            // could derive the same certificate authority, and forge a certificate.
             if case .secret(let origin)? = proof.certificate?.source, origin != ring.current {
                 used.certificate = nil
             }
@@ -127,13 +147,13 @@ public final class PeerNetwork {
         (formerTLS, self.proof) = (former, proof)
     }
 
-    /// All links but those of strangers.
+    /// All links, except incoming links that have not completed the handshake.
     var links: [Link] {
         dialers.values.flatMap { [$0.successor, $0.link].compactMap { $0 } } + guests.values + replaced
     }
 
-    /// Says which peers to keep links to, all of them at once; others are dropped. Calling it again with
-    /// the same peers does nothing.
+    /// Sets the complete list of peers to stay connected to. Outgoing links to any other peers are closed.
+    /// Calling this method again with the same list has no effect.
     public func setPeers(_ targets: [PeerTarget]) {
         guard !isClosed else { return }
         generation += 1
@@ -144,26 +164,27 @@ public final class PeerNetwork {
             for endpoint in group.members { wanted[endpoint] = .some(nil) }
         }
         for target in targets where !target.isGroup {
-            // A name says more than none, wherever it comes from.
+            // If an endpoint is listed both with and without a node name, keep the name, regardless of the
+            // order of the entries.
             if let name = target.name { wanted[target.endpoint] = name }
             if wanted[target.endpoint] == nil { wanted[target.endpoint] = .some(nil) }
         }
         setDialers(wanted) { generation == mine }
     }
 
-    /// Sends a request to one peer on the link that this agent opened to it.
+    /// Sends a request to one peer, on this agent's outgoing link to that peer.
     @discardableResult
     public func send(_ frame: [UInt8], to key: PeerKey, coalescing: CoalescingKey? = nil) -> SendOutcome {
         guard let link = outgoingLink(key) else { return .noLink }
         return link.send(frame, coalescing)
     }
 
-    /// Sends a request to every peer that an own link is open to.
+    /// Sends a request to every peer to which an outgoing link is open.
     public func sendToAll(_ frame: [UInt8], coalescing: CoalescingKey? = nil) {
         for dialer in dialers.values { _ = dialer.link?.send(frame, coalescing) }
     }
 
-    /// Answers a request on the link that it came on.
+    /// Sends the answer to a request, on the incoming link on which the request arrived.
     @discardableResult
     public func answer(
         _ frame: [UInt8], on connection: ConnectionID, coalescing: CoalescingKey? = nil
@@ -172,12 +193,14 @@ public final class PeerNetwork {
         return link.send(frame, coalescing)
     }
 
-    /// The peers that an own link is open to, by name.
+    /// The peers to which an outgoing link is open, sorted by name.
     public var reachable: [PeerIdentity] {
         dialers.values.compactMap { $0.link?.peer }.sorted { $0.name < $1.name }
     }
 
-    /// The own links that are open to agents with this peer's name and instance, and the nonce of each agent.
+    /// Returns the endpoint of each open outgoing link to an agent with the same node name and state
+    /// directory ID (`instance`) as `peer`. Each endpoint comes with the agent's nonce, a random number that
+    /// identifies its process.
     public func links(toInstanceOf peer: PeerIdentity) -> [(endpoint: Endpoint, nonce: UInt64)] {
         dialers.values.compactMap { dialer in
             guard let found = dialer.link?.peer, found.instance == peer.instance, found.name == peer.name
@@ -188,15 +211,16 @@ public final class PeerNetwork {
         }
     }
 
-    /// The host from which a peer has opened this link.
+    /// Returns the IP address from which an incoming link was opened, or nil if the link is not open.
     public func host(of connection: ConnectionID) -> String? { guests[connection]?.remoteHost }
 
-    /// The peers that have a link of theirs open to here, by name.
+    /// The peers that have an open incoming link to this agent, sorted by name.
     public var visitors: [PeerIdentity] {
         guests.values.compactMap(\.peer).sorted { $0.name < $1.name }
     }
 
-    /// Ends all links without telling the delegate, and stops to listen. The network cannot be started again.
+    /// Closes all links without notifying the delegate, and stops listening. The network cannot be started
+    /// again.
     public func close() {
         guard !isClosed else { return }
         isClosed = true
@@ -215,14 +239,14 @@ public final class PeerNetwork {
         case .endpoint(let endpoint): return dialers[endpoint]?.link
         case .name(let name):
             let links = dialers.values.filter { $0.link?.peer?.name == name }
-            // Somebody else may bear the name at a seed's address; the one at the address on record comes
-            // first.
+            // Prefer the link to the address that is recorded for this name. A different agent with the same
+            // name may have answered at a seed address, where any name is accepted.
             return (links.first { $0.expected == name } ?? links.first)?.link
         }
     }
 }
 
-/// The peer port cannot be listened on; an operator can repair it.
+/// The error that is thrown if the agent cannot listen on its peer port. An operator can fix the cause.
 public struct PeerListenError: Error, Equatable, Sendable, CustomStringConvertible {
     public let endpoint: Endpoint
     public let reason: String

@@ -1,15 +1,16 @@
-/// One address at which a peer is looked for, and what came of it.
+/// The connection status of one address at which this agent tries to reach a peer.
 public struct PeerPlace: Equatable, Sendable {
     public var endpoint: Endpoint
-    /// Who answers there.
+    /// The node name of the peer that is connected at this address, or nil if none is connected.
     public var peer: String?
-    /// Why nobody does; nil also while the first attempt is under way.
+    /// The reason why the last connection attempt failed. It is nil while a peer is connected, and during the
+    /// first attempt.
     public var failure: PeerFailure?
 }
 
-/// Why the last attempt to reach a peer failed.
+/// The reason why the last attempt to connect to a peer failed.
 public enum PeerFailure: Equatable, Sendable, CustomStringConvertible {
-    /// Its name leads nowhere.
+    /// The peer's host name could not be resolved.
     case noAddress(String)
     case noAnswer(String)
     case refused(RefusalReason)
@@ -23,8 +24,9 @@ public enum PeerFailure: Equatable, Sendable, CustomStringConvertible {
 }
 
 extension PeerNetwork {
-    /// Where one of those that `setPeers` asked for is looked for. Our own addresses are left out; so none is
-    /// left of a group that has no others yet.
+    /// Returns the connection status of each address of a target that was passed to `setPeers`. This agent's
+    /// own addresses are omitted, so the result is empty for a host name that so far resolves only to this
+    /// agent.
     public func places(of target: PeerTarget) -> [PeerPlace] {
         var endpoints = [target.endpoint]
         if target.isGroup, let group = groups[target.endpoint] {

@@ -1,7 +1,8 @@
 internal import COpenSSL
 
-/// By what this agent proves itself to its peers, and they to it. With both, either will do: so a cluster
-/// changes from one to the other node by node.
+/// The credentials with which this agent and its peers authenticate each other: the cluster secret, a
+/// certificate, or both. If both are set, either is sufficient, so that a cluster can switch methods one node
+/// at a time.
 public struct Proof: Sendable {
     public var secret: ClusterSecret?
     public var certificate: PeerCertificate?
@@ -12,7 +13,8 @@ public struct Proof: Sendable {
     }
 }
 
-/// Why files don't prove this node to its peers, and what would be right.
+/// An error that explains why this node's certificate, key or CA file cannot be used to authenticate to
+/// peers, and how to correct the problem.
 public struct CertificateError: Error, Equatable, Sendable, CustomStringConvertible {
     public let description: String
 

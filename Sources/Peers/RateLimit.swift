@@ -1,6 +1,6 @@
 import Consensus
 
-/// Counts what happens within one stretch of time after the other.
+/// A fixed-window rate limiter, which counts events in consecutive windows of time.
 struct RateLimit {
     private let window: Duration
     private var began: Instant?
@@ -8,7 +8,8 @@ struct RateLimit {
 
     init(window: Duration = .seconds(1)) { self.window = window }
 
-    /// Whether one more may happen in this stretch.
+    /// Counts one event, and returns whether the number of events in the current window is still within
+    /// `limit`.
     mutating func admits(_ limit: Int, at now: Instant) -> Bool {
         if began.map({ now - $0 >= window }) ?? true {
             began = now

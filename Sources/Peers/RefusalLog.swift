@@ -1,23 +1,25 @@
 import Consensus
 
-/// Lets one refusal per address and reason through in a while, so that a misconfigured neighbour who knocks
-/// twice a second neither fills the log and the history nor hides the others in them.
+/// Rate-limits the reporting of refused peer connections to one report per address and reason in each
+/// interval. Without the limit, a misconfigured node that retries twice a second would fill the log and the
+/// event history, and hide other entries.
 struct RefusalLog {
     private struct Entry: Hashable {
         var address: String
         var kind: Int
     }
 
-    /// Beyond it the oldest entry is forgotten, and may be logged anew.
+    /// The maximum number of address and reason pairs that are remembered. At the limit, the oldest pair is
+    /// forgotten, and may then be logged again early.
     static let maxEntries = 256
-    /// Of all addresses together, in one interval: a crowd must not push everything else out of the history
-    /// that the node keeps.
+    /// The maximum number of refusals that are reported in one interval, for all addresses together. It keeps
+    /// refusals from many addresses from pushing all other events out of the node's event history.
     static let maxPerInterval = 30
 
     let interval: Duration
     private var all: RateLimit
     private var lastLogged: [Entry: Instant] = [:]
-    /// Held back since the last one that was let through.
+    /// The number of refusals that were suppressed since the last reported refusal.
     private(set) var heldBack: UInt64 = 0
 
     init(interval: Duration) {
@@ -25,7 +27,8 @@ struct RefusalLog {
         all = RateLimit(window: interval)
     }
 
-    /// Whether to tell this one; then also how many were held back before it.
+    /// Decides whether a refusal should be reported. Returns nil to suppress the refusal, or else the number
+    /// of refusals that were suppressed since the last report.
     mutating func admits(_ reason: RefusalReason, from address: String, at now: Instant) -> UInt64? {
         let entry = Entry(address: address, kind: reason.kind)
         if let last = lastLogged[entry], now - last < interval {

@@ -1,11 +1,14 @@
 import Glibc
 import Platform
 
-/// What makes an agent a member: 256 random bits that every node of a cluster holds in a file.
+/// The shared secret with which agents prove that they belong to the cluster. It consists of 256 random bits,
+/// which every node stores in a file.
 ///
-/// Whoever can read the file can join, and claim any name. Hence the strictness about its mode and owner.
+/// Anyone who can read the file can join the cluster under any node name. That is why `load` checks the
+/// file's mode and owner strictly.
 public struct ClusterSecret: Equatable, Sendable {
-    /// The first line of the file. A file of another kind must be refused by name, not as a bad secret.
+    /// The first line of a secret file. The header lets `load` report an unrelated file as the wrong kind of
+    /// file, instead of as a malformed secret.
     static let header = "# Matriarch cluster secret, version 1. The same on every node; mode 0600."
     static let headerStart = "# Matriarch cluster secret, version "
     static let byteCount = 32
@@ -13,11 +16,13 @@ public struct ClusterSecret: Equatable, Sendable {
 
     private let bytes: [UInt8]
 
-    /// Names the secret without giving it away. It travels in clear text, so that a listener can tell another
-    /// secret from no secret.
+    /// A public identifier that is derived from the secret and does not reveal it. The identifier is sent
+    /// unencrypted in the TLS handshake, so that a listener can distinguish a wrong secret from a missing
+    /// secret.
     public let keyIdentity: String
 
-    /// The first letters of `keyIdentity`: enough to see by eye whether two nodes hold one secret.
+    /// The first eight characters of `keyIdentity`. An operator can compare them to see whether two nodes
+    /// have the same secret.
     public var fingerprint: String { String(keyIdentity.prefix(8)) }
 
     init(bytes: [UInt8]) {
@@ -25,7 +30,7 @@ public struct ClusterSecret: Equatable, Sendable {
         keyIdentity = bytes.derived(for: "matriarch key identity 1", count: 16).hexadecimal
     }
 
-    /// Returns nil unless the text has the digits of a secret and nothing else.
+    /// Parses a secret from text. Returns nil unless the text consists of exactly 64 hexadecimal digits.
     public init?(hexadecimal text: String) {
         let digits = text.utf8.compactMap { Self.hexValue($0) }
         guard digits.count == text.utf8.count, digits.count == Self.byteCount * 2 else { return nil }
@@ -34,16 +39,17 @@ public struct ClusterSecret: Equatable, Sendable {
 
     public static func random() -> ClusterSecret { ClusterSecret(bytes: SecureRandom.bytes(byteCount)) }
 
-    /// The secret itself, as the cluster's document holds it.
+    /// The secret in hexadecimal, which is how the cluster document (the state that all agents share) stores
+    /// it.
     public var hexadecimal: String { bytes.hexadecimal }
 
-    /// The content of its file.
+    /// The content of a secret file: the header line, followed by the secret in hexadecimal.
     public var fileContent: [UInt8] { Array("\(Self.header)\n\(hexadecimal)\n".utf8) }
 
-    /// Reads a secret from its file.
+    /// Reads the secret from the file at `path`.
     ///
-    /// - Throws: `SecretError`, which says what would be right, when the file is missing, may be read or
-    ///   changed by others than this user and root, or holds anything but a secret.
+    /// - Throws: A `SecretError` if the file is missing, is accessible to users other than the current user
+    ///   and root, or does not contain a valid secret. The error says how to correct the problem.
     public static func load(_ path: String) throws(SecretError) -> ClusterSecret {
         let text: String
         do {
@@ -62,8 +68,8 @@ public struct ClusterSecret: Equatable, Sendable {
         return try parse(text, path)
     }
 
-    /// Draws a new secret and writes it to a file that must not exist yet; its directory is made if need be.
-    /// The file is on the disk on return.
+    /// Generates a new secret, and writes it to a file that must not exist yet. Creates the file's directory
+    /// if necessary, and flushes the file to disk before returning.
     @discardableResult
     public static func create(_ path: String) throws(SecretError) -> ClusterSecret {
         let secret = random()
@@ -75,7 +81,7 @@ public struct ClusterSecret: Equatable, Sendable {
             let file = try system("open", path) { open(path, flags, mode_t(0o600)) }
             defer { close(file) }
             do throws(SystemError) {
-                // The umask may have taken bits away from the mode.
+                // Set the mode explicitly, because the umask may have removed permission bits.
                 try system("fchmod", path) { fchmod(file, mode_t(0o600)) }
                 let written = try system("write", path) { write(file, content, content.count) }
                 guard written == content.count else {
@@ -93,12 +99,13 @@ public struct ClusterSecret: Equatable, Sendable {
         return secret
     }
 
-    /// Lends the key of the TLS links; the copy is gone when `body` returns.
+    /// Calls `body` with the TLS pre-shared key that is derived from the secret. The buffer is valid only
+    /// during the call.
     func withTLSKey<Result>(_ body: (UnsafeBufferPointer<UInt8>) -> Result) -> Result {
         bytes.derived(for: "matriarch tls psk 1").withUnsafeBufferPointer(body)
     }
 
-    /// What the key of the cluster's own authority is made of.
+    /// The seed for the private key of the cluster's built-in certificate authority, derived from the secret.
     var authoritySeed: [UInt8] { bytes.derived(for: "matriarch authority 1") }
 
     // MARK: The file
@@ -149,18 +156,20 @@ public struct ClusterSecret: Equatable, Sendable {
     }
 }
 
-/// Why a file cannot serve as the cluster's secret, and what would be right.
+/// An error that explains why the cluster secret's file cannot be read, used or created, and how to correct
+/// the problem.
 public struct SecretError: Error, Equatable, Sendable, CustomStringConvertible {
     public enum Problem: Equatable, Sendable {
         case missing, exists, notAFile, noHeader, notHexadecimal
         case unreadable(String)
         case unwritable(String)
-        /// This user may not write there.
+        /// The current user is not allowed to create the file, or the file system is read-only.
         case notPermitted(String)
         case owner(UInt32, rightful: UInt32)
         case mode(UInt32)
         case version(String)
-        /// The number of hexadecimal digits found.
+        /// The secret has the wrong length. The value is the number of hexadecimal digits that the file
+        /// contains.
         case length(Int)
 
         static func ofWriting(_ error: SystemError) -> Problem {

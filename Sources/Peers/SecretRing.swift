@@ -1,16 +1,19 @@
-/// The secrets that links are made with, and for whom each is valid (peers: Rotation of the secret).
+/// The cluster secrets that connections between agents may use during and after a rotation, and the peers for
+/// which each secret is valid (peers: Rotation of the secret).
 public struct SecretRing: Equatable, Sendable {
-    /// Valid for anybody.
+    /// The current secret, which is accepted from any peer.
     public var current: ClusterSecret
-    /// Valid for the members in `behind` only.
+    /// The previous secret, which is accepted only from the members in `behind`. It is nil if no rotation is
+    /// in progress.
     public var former: ClusterSecret?
-    /// The names of the members that may lack `current`.
+    /// The names of the members that may not have received the current secret yet.
     public var behind: Set<String> = []
-    /// The instance of each member, by its name.
+    /// The ID of each member's state directory (its instance), keyed by member name.
     public var members: [String: String] = [:]
-    /// The key identities of the secrets that rotations have replaced.
+    /// The public identifiers (`ClusterSecret.keyIdentity`) of the secrets that rotations have replaced.
     public var retired: [String] = []
-    /// Where this node keeps `current`. A peer with a replaced secret is told to copy it.
+    /// The path of the file in which this node stores the current secret. When a peer with a replaced secret
+    /// is refused, the error message tells the operator to copy this file.
     public var file: String
 
     public init(current: ClusterSecret, file: String) {

@@ -1,25 +1,29 @@
-/// Frames with equal keys say the same thing at different times: only the newest is worth sending.
+/// Marks frames that supersede each other, such as successive heartbeats. A new frame replaces an unsent
+/// frame with the same key in the send queue, because only the newest is worth sending.
 public struct CoalescingKey: Hashable, Sendable {
     public let number: Int
 
     public init(_ number: Int) { self.number = number }
 }
 
-/// What became of a frame that was handed over for sending.
+/// The result of submitting a frame for sending to a peer.
 public enum SendOutcome: Hashable, Sendable {
     case queued
-    /// It took the place of an older frame with the same key that had not been sent yet.
+    /// The frame replaced an older frame with the same coalescing key that had not been sent yet.
     case replacedOlder
-    /// It was queued, and older frames that may be lost made room for it.
+    /// The frame was queued, after older frames were dropped to make room. Only frames that have a coalescing
+    /// key are dropped.
     case droppedOlder
-    /// The queue is full of frames that may not be dropped, or the frame is larger than a frame may be.
+    /// The frame was not queued. Either it exceeds the size limit, or the queue is full of frames that must
+    /// not be dropped.
     case refused
-    /// There is no link to that peer now. Nothing is kept: what is true by the time there is one will be
-    /// different.
+    /// The frame was discarded, because no connection to the peer is open. Frames are not kept for later,
+    /// since they would be out of date by the time a connection opens.
     case noLink
 }
 
-/// Frames that wait for a link to take them, within a bound of frames and of bytes.
+/// The frames that are waiting to be written to one peer connection. Both the number of frames and their
+/// total size are limited.
 struct SendQueue {
     private struct Entry {
         var frame: [UInt8]

@@ -1,29 +1,31 @@
 import COpenSSL
 
-/// TLS over one socket that never blocks.
+/// A TLS session over one non-blocking socket.
 ///
-/// The socket stays the caller's, and MUST be closed after the channel is gone.
+/// The caller keeps ownership of the socket, and MUST NOT use the channel after closing the socket.
 final class TLSChannel {
+    /// The status after a TLS operation: finished, waiting for the socket, closed or failed.
     enum Step: Equatable {
         case done
         case wantsRead
         case wantsWrite
-        /// The other side ended the connection.
+        /// The peer closed the connection.
         case closed
         case failed(Failure)
     }
 
+    /// The result of a read or write: the number of bytes transferred, or the reason why none were.
     enum Transfer: Equatable {
         case bytes(Int)
         case stopped(Step)
     }
 
     enum Failure: Equatable {
-        /// The socket failed; the number is an errno.
+        /// A system call on the socket failed with this errno value.
         case socket(Int32)
-        /// The other side offers a secret that a rotation has replaced.
+        /// The peer offered an old cluster secret that a rotation has replaced.
         case retiredSecret
-        /// The other side does not accept our proof; OpenSSL's words for it.
+        /// The peer rejected this node's secret or certificate. The string is OpenSSL's error message.
         case refusedUs(String)
         case refused(RefusalReason)
     }
@@ -31,7 +33,8 @@ final class TLSChannel {
     private let context: TLSContext
     private let pointer: OpaquePointer
 
-    /// nil when memory is out.
+    /// Creates a TLS session on `socket`. `dials` is true for the side that opened the connection. Returns
+    /// nil if memory is exhausted.
     init?(context: TLSContext, socket: Int32, dials: Bool) {
         guard let pointer = peer_tls_channel_new(context.pointer, socket, dials ? 1 : 0) else { return nil }
         self.context = context
@@ -40,17 +43,19 @@ final class TLSChannel {
 
     deinit { peer_tls_channel_free(pointer) }
 
-    /// One step; `.done` means that the other side has proven itself.
+    /// Continues the TLS handshake as far as possible without blocking. The result `.done` means that the
+    /// peer has authenticated.
     func handshake() -> Step { step(peer_tls_handshake(pointer)) }
 
-    /// Whether what the other side has proven lets it bear this name. A secret proves no name, so with it
-    /// any.
+    /// Returns whether the peer's credentials allow it to use the node name `name`. A certificate must be
+    /// issued for that name. The cluster secret is not tied to a name, so it allows any name.
     func proves(_ name: String) -> Bool { peer_tls_may_be(pointer, name) == 1 }
 
-    /// Of the other side's certificate; nil when it proved itself by the secret.
+    /// The fingerprint of the public key in the peer's certificate, or nil if the peer authenticated with the
+    /// cluster secret.
     var keyFingerprint: String? { fingerprint { peer_tls_peer_fingerprint(pointer, $0) } }
 
-    /// The secret that the finished handshake used; nil when it used certificates.
+    /// The cluster secret that the completed handshake used, or nil if the handshake used certificates.
     var secret: ClusterSecret? {
         let place = Int(peer_tls_key_used(pointer))
         return context.secrets.indices.contains(place) ? context.secrets[place] : nil
@@ -60,14 +65,15 @@ final class TLSChannel {
         transfer(peer_tls_read(pointer, buffer.baseAddress, Int32(clamping: buffer.count)))
     }
 
-    /// After `.wantsRead` or `.wantsWrite` the next write MUST begin with the same bytes.
+    /// Encrypts and writes as many of `bytes` as possible without blocking. After `.wantsRead` or
+    /// `.wantsWrite`, the next write MUST begin with the same bytes, as OpenSSL requires.
     func write(_ bytes: ArraySlice<UInt8>) -> Transfer {
         bytes.withUnsafeBufferPointer { buffer in
             transfer(peer_tls_write(pointer, buffer.baseAddress, Int32(clamping: buffer.count)))
         }
     }
 
-    /// Says goodbye if the socket takes it at once.
+    /// Sends the TLS close_notify alert, if that is possible without blocking.
     func sayGoodbye() { peer_tls_close(pointer) }
 
     private func transfer(_ result: Int32) -> Transfer {

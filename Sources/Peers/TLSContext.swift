@@ -1,17 +1,24 @@
 import COpenSSL
 
-/// OpenSSL's standing settings for one proof: TLS 1.3 only, always a fresh key exchange.
+/// The OpenSSL configuration that connections between agents share for one set of credentials. It allows only
+/// TLS 1.3, and requires a fresh key exchange in every handshake.
 final class TLSContext {
     let pointer: OpaquePointer
-    /// When the first certificate of our chain ends, in seconds since 1970; nil without one.
+    /// The earliest expiry time in this node's certificate chain, in seconds since 1970. It is nil if this
+    /// node uses no certificate.
     private(set) var end: Int64?
-    /// The secrets that a listener accepts. A dialler offers the first.
+    /// The cluster secrets that are accepted on incoming connections. Outgoing connections offer the first
+    /// secret.
     let secrets: [ClusterSecret]
 
+    /// Creates a context that authenticates with the secret and the certificate in `proof`.
+    ///
     /// - Parameters:
-    ///   - former: a second secret that a listener accepts.
-    ///   - retired: the key identities of secrets that a rotation has replaced.
-    /// - Throws: `CertificateError` when peers would not accept the certificate, else `TLSError`.
+    ///   - former: The previous cluster secret, which incoming connections may still use during a rotation.
+    ///   - retired: The public identifiers (`ClusterSecret.keyIdentity`) of the secrets that rotations have
+    ///     replaced.
+    /// - Throws: `CertificateError` if peers would not accept the certificate, or `TLSError` if OpenSSL
+    ///   cannot be initialized.
     init(proof: Proof, former: ClusterSecret? = nil, retired: [String] = []) throws {
         var reason = [CChar](repeating: 0, count: 160)
         guard let made = peer_tls_context_new(&reason, reason.count) else {
@@ -43,13 +50,13 @@ final class TLSContext {
 
     deinit { peer_tls_context_free(pointer) }
 
-    /// Of our certificate; nil without one.
+    /// The fingerprint of the public key in this node's certificate, or nil if this node uses no certificate.
     var keyFingerprint: String? { fingerprint { peer_tls_own_fingerprint(pointer, $0) } }
 
     func hasCommonName(_ name: String) -> Bool { peer_tls_has_common_name(pointer, name) == 1 }
 }
 
-/// OpenSSL cannot be set up; nothing that an operator's settings could cause.
+/// The error that is thrown if OpenSSL cannot be initialized. Matriarch's settings cannot cause this error.
 struct TLSError: Error, Equatable, CustomStringConvertible {
     let reason: String
 

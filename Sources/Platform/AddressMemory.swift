@@ -1,11 +1,12 @@
-/// The last good addresses of names, in a file: an agent that starts while the name service is down finds its
-/// peers all the same.
+/// A cache, kept in a file, of the addresses that each host name last resolved to. With this cache, an agent
+/// that starts while DNS is down can still find its peers.
 ///
-/// One line a name, its addresses behind it. It is worth nothing but time: what can't be read is left out and
-/// told, and learned again.
+/// Each line of the file holds a host name, followed by its addresses. Nothing depends on the file being
+/// intact: a line that cannot be read is skipped with a warning, and the name is resolved again later.
 struct AddressMemory {
-    /// Names that are kept; beyond that none is added.
+    /// The maximum number of host names in the cache. When the cache is full, new names are not added.
     static let limit = 256
+    /// The maximum size of the cache file, in bytes.
     private static let longest = 64 << 10
 
     let path: String
@@ -30,9 +31,10 @@ struct AddressMemory {
         }
     }
 
-    /// Takes what was just found.
+    /// Records the addresses that the host name `name` has just resolved to.
     ///
-    /// - Returns: the file's new content; nil when it stays as it is.
+    /// - Returns: The new content for the cache file, which the caller must write, or nil if the cache has
+    ///   not changed.
     mutating func learn(_ name: String, _ addresses: [SocketAddress]) -> [UInt8]? {
         let found = addresses.map { $0.withPort(0) }
         guard known[name] != found, known[name] != nil || known.count < AddressMemory.limit else {

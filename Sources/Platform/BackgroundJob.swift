@@ -1,10 +1,12 @@
 internal import Synchronization
 
-/// Blocking work on a thread of its own, which ends with it. The result comes back on the loop.
+/// Runs blocking work on a new thread, which exits when the work is done. The result is delivered on the
+/// event loop's thread.
 public final class BackgroundJob: Sendable {
 
-    /// Bounds the threads of one kind of job. A thread counts until it ends, however long after its timeout:
-    /// a disk that hangs keeps it for good.
+    /// Limits how many jobs of one kind may run at the same time. A job counts against the limit until its
+    /// thread exits, even if the job has timed out long before. A job that is stuck on a hung disk may
+    /// therefore count forever.
     public final class Limit {
         fileprivate let most: Int
         fileprivate var running = 0
@@ -20,16 +22,18 @@ public final class BackgroundJob: Sendable {
 
     public init(_ name: String, on loop: EventLoop) { (self.name, self.loop) = (name, loop) }
 
-    /// The work asks this, and ends by itself. Nobody waits for that.
+    /// Whether the job has not been cancelled. Cancellation is cooperative: the work checks this property and
+    /// returns early. `cancel` does not wait for the work to return.
     public var isWanted: Bool { !isCancelled.load(ordering: .relaxed) }
 
     public func cancel() { isCancelled.store(true, ordering: .relaxed) }
 
-    /// MUST be called on the loop's thread.
+    /// Starts `work` on a new thread. This method MUST be called on the event loop's thread.
     ///
     /// - Parameters:
-    ///   - timeout: after it `done` gets a failure. The work is not ended by that.
-    ///   - done: called once, and never before this returns; also after `cancel`.
+    ///   - timeout: The time after which `done` is called with a failure. The timeout does not stop the work.
+    ///   - done: Receives the result on the event loop's thread. It is called exactly once, even after
+    ///     `cancel`, and never before this method returns.
     public func run<Value: Sendable>(
         within timeout: Duration? = nil, limit: Limit? = nil, _ work: @escaping @Sendable () throws -> Value,
         then done: @escaping (Result<Value, any Error>) -> Void
@@ -64,7 +68,8 @@ public final class BackgroundJob: Sendable {
 }
 
 extension Result {
-    /// The value, or one that stands for the failure.
+    /// Returns the success value. For a failure, returns the fallback value that `substitute` makes from the
+    /// error.
     public func get(or substitute: (Failure) -> Success) -> Success {
         do { return try get() } catch { return substitute(error) }
     }

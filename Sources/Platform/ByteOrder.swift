@@ -1,10 +1,12 @@
+/// Conversions between integers and byte arrays, in big-endian and little-endian order.
 extension FixedWidthInteger {
-    /// The number that these bytes are, the most significant first, as on the network.
+    /// Creates an integer from bytes in network order, with the most significant byte first.
     @inlinable public init(bigEndianBytes bytes: some Sequence<UInt8>) {
         self = bytes.reduce(0) { $0 << 8 | Self($1) }
     }
 
-    /// The number that these bytes are, the least significant first, as in Postgres' files on our machines.
+    /// Creates an integer from bytes with the least significant byte first. Postgres's files use this order
+    /// on the platforms that Matriarch supports.
     @inlinable public init(littleEndianBytes bytes: some BidirectionalCollection<UInt8>) {
         self.init(bigEndianBytes: bytes.reversed())
     }

@@ -1,4 +1,5 @@
-/// The Castagnoli checksum, as iSCSI, ext4 and Postgres use it. Finds damage, does not stop an attacker.
+/// Computes CRC-32C (Castagnoli), the checksum that iSCSI, ext4 and Postgres use. The checksum detects
+/// accidental corruption, but gives no protection against an attacker.
 public enum CRC32C {
     private static let table: [UInt32] = (0..<256).map { index in
         (0..<8).reduce(UInt32(index)) { value, _ in

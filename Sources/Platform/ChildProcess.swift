@@ -1,29 +1,34 @@
 internal import CLinux
 internal import Glibc
 
-/// A program started by us: waited for through a pidfd, so that a number is never mistaken for a process.
+/// A program that this process has started. The program is signalled and waited for through a pidfd, so that
+/// an unrelated process that reuses its PID is never mistaken for it.
 ///
-/// It gets a process group of its own, default signal handlers, and no descriptor but 0, 1 and 2. Not
-/// thread-safe: one owner waits for it, or looks with `exitIfEnded` whether it has ended.
+/// The child gets its own process group and default signal handlers, and inherits no file descriptors except
+/// 0, 1 and 2. This class is not thread-safe: a single owner either calls `wait` or polls with `exitIfEnded`.
 public final class ChildProcess {
-    /// Where a standard output or error goes.
+    /// The destination of the child's standard output or standard error.
     public enum Output: Sendable, Equatable {
         case discard
-        /// Our own.
+        /// The child writes to the corresponding stream of this process.
         case inherit
-        /// Appended to an open descriptor, which stays the caller's.
+        /// The child writes to this open file descriptor. The caller remains responsible for closing the
+        /// descriptor.
         case descriptor(Int32)
-        /// Kept: the last so many bytes, read while `wait` runs.
+        /// The output is read through a pipe while `wait` runs, and the last `limit` bytes are kept in
+        /// memory.
         case capture(limit: Int)
     }
 
-    /// Which of the two outputs a captured piece came from.
+    /// Identifies the child's standard output or standard error.
     public enum Stream: Sendable { case output, error }
 
+    /// How a child process terminated.
     public enum Exit: Equatable, Sendable, CustomStringConvertible {
         case status(Int32)
         case signal(Int32)
-        /// A detached program has ended; only its parent, init, knows how.
+        /// The program has exited, but its exit status is not available. This is always so for a detached
+        /// program, because init is its parent and receives the status.
         case unknown
 
         public var isSuccess: Bool { self == .status(0) }
@@ -39,9 +44,10 @@ public final class ChildProcess {
 
     public static let killSignal = SIGKILL
 
-    /// Pieces of captured output are read this large.
+    /// The size of one read of captured output, in bytes.
     private static let pieceBytes = 16 * 1024
-    /// How long a program's last output is read after its end, when a child of its own keeps the pipe open.
+    /// The maximum number of reads from each output pipe after the program has exited. The limit is needed
+    /// because a child of the program may keep the pipe open and continue to write.
     private static let drainPieces = 64
 
     public let pid: Int32
@@ -51,6 +57,7 @@ public final class ChildProcess {
     private var exit: Exit?
     private var captures: [Stream: Capture] = [:]
 
+    /// The read end of one output pipe, and the most recent bytes that were read from the pipe.
     private struct Capture {
         var fd: Int32
         let limit: Int
@@ -58,7 +65,8 @@ public final class ChildProcess {
 
         mutating func keep(_ piece: ArraySlice<UInt8>) {
             tail.append(contentsOf: piece)
-            // Cut rarely, so that a long output is not moved again for each piece.
+            // Trim the buffer only when it reaches twice the limit, so that its bytes are not moved after
+            // every read.
             if tail.count > 2 * limit { tail.removeFirst(tail.count - limit) }
         }
     }
@@ -78,16 +86,18 @@ public final class ChildProcess {
         if pidfd >= 0 { close(pidfd) }
     }
 
-    /// Starts a program; returns once it runs.
+    /// Starts a program, and returns after its `exec` has succeeded.
     ///
     /// - Parameters:
-    ///   - arguments: without the program's own name.
-    ///   - environment: all of it; nil gives it ours.
-    ///   - deathSignal: sent to it when the *thread* that called this ends, so only for calls from a thread
-    ///     that lives as long as the process; 0 for none.
-    ///   - detached: a session of its own and no child of ours, so that it outlives us.
-    ///   - ownSession: a child that leads a session, as a service of systemd does.
-    /// - Throws: the step that failed with its errno, the program's path in the detail.
+    ///   - arguments: The command-line arguments, without the program's own name.
+    ///   - environment: The child's complete environment, or nil to pass on the environment of this process.
+    ///   - deathSignal: The signal that the child receives when the calling *thread* exits, or 0 for none.
+    ///     Use it only from a thread that lives as long as the process.
+    ///   - detached: Whether the program runs in a new session and is not a child of this process, so that it
+    ///     can outlive this process.
+    ///   - ownSession: Whether the program remains a child but leads a new session, as a systemd service
+    ///     does.
+    /// - Throws: A `SystemError` with the step that failed, its errno, and the program's path as the detail.
     public static func spawn(
         executable: String, arguments: [String] = [], environment: [String: String]? = nil,
         workingDirectory: String? = nil, standardOutput: Output = .inherit, standardError: Output = .inherit,
@@ -127,7 +137,7 @@ public final class ChildProcess {
             pid: pid, executable: executable, pidfd: pidfd, isDetached: detached, captures: captures)
     }
 
-    /// Our environment, for a child that gets it with a change or two.
+    /// The environment of this process. Callers use it as the starting point for a child's environment.
     public static var ownEnvironment: [String: String] {
         var variables: [String: String] = [:]
         var next = environ
@@ -140,10 +150,10 @@ public final class ChildProcess {
         return variables
     }
 
-    /// Makes this process another program.
+    /// Replaces this process with another program, by calling `execv`.
     ///
-    /// - Parameter words: the name that it goes by, then its arguments.
-    /// - Returns: why that failed.
+    /// - Parameter words: The new program's `argv`: its name, followed by its arguments.
+    /// - Returns: The error from `execv`. On success, this function does not return.
     public static func become(_ path: String, _ words: [String]) -> SystemError {
         withCStrings(words) { arguments in
             execv(path, arguments)
@@ -151,7 +161,7 @@ public final class ChildProcess {
         }
     }
 
-    /// How the program ended; nil while it runs.
+    /// Returns how the program terminated, or nil if it is still running. This method does not block.
     public func exitIfEnded() -> Exit? {
         if exit != nil { return exit }
         if isDetached {
@@ -163,17 +173,17 @@ public final class ChildProcess {
         switch clinux_reap(pidfd, &code) {
         case 0: return nil
         case 1: exit = code < 0 ? .signal(-code) : .status(code)
-        // Somebody else has waited for it: it has ended, nobody here knows how.
+        // Other code has already reaped the child, so the child has exited but its status is lost.
         default: exit = .unknown
         }
         return exit
     }
 
-    /// Waits for the end and reads captured output meanwhile.
+    /// Waits for the program to exit, and reads its captured output in the meantime.
     ///
-    /// - Parameters:
-    ///   - onOutput: sees each captured piece as it comes (progress); the tail is kept besides.
-    /// - Returns: nil when the program still runs at the deadline.
+    /// - Parameter onOutput: Receives each chunk of captured output as it arrives, for example to report
+    ///   progress. The end of the output is also kept for `captured`.
+    /// - Returns: How the program terminated, or nil if it is still running at the deadline.
     public func wait(
         until deadline: Deadline = .never, onOutput: ((Stream, ArraySlice<UInt8>) -> Void)? = nil
     ) -> Exit? {
@@ -193,9 +203,9 @@ public final class ChildProcess {
         }
     }
 
-    /// Sends a signal, if the program still runs.
+    /// Sends a signal to the program. Does nothing if the program has already exited.
     ///
-    /// - Throws: EPERM and the like; a program that has ended is no error.
+    /// - Throws: A `SystemError`, such as EPERM, if the signal cannot be sent.
     public func signal(_ number: Int32) throws(SystemError) {
         if pidfd < 0 { return }
         do {
@@ -205,17 +215,19 @@ public final class ChildProcess {
         }
     }
 
-    /// The tail of a captured output, as text.
+    /// Returns the last bytes of a captured stream as text, up to the capture limit. The text is empty if the
+    /// stream was not captured.
     public func captured(_ stream: Stream) -> String {
         guard let capture = captures[stream] else { return "" }
         return String(decoding: capture.tail.suffix(capture.limit), as: UTF8.self)
     }
 
-    /// Runs a program to its end.
+    /// Runs a program, and waits until it exits.
     ///
-    /// - Parameter deadline: a program that still runs then is killed, with its process
-    ///   group.
-    /// - Returns: how it ended (by signal 9 at the deadline) with the tails of what it wrote.
+    /// - Parameter deadline: The time at which the program and its process group are killed, if the program
+    ///   is still running.
+    /// - Returns: How the program terminated (signal 9 if it was killed at the deadline), and the last
+    ///   `captureLimit` bytes of its standard output and of its standard error.
     public static func run(
         _ executable: String, _ arguments: [String] = [], environment: [String: String]? = nil,
         workingDirectory: String? = nil, until deadline: Deadline, captureLimit: Int = 64 * 1024
@@ -229,12 +241,13 @@ public final class ChildProcess {
         return (exit ?? .unknown, child.captured(.output), child.captured(.error))
     }
 
-    /// Waits for the end, and stops the program at the deadline or when it is no longer wanted.
+    /// Waits for the program to exit. Stops the program if the deadline passes or `isWanted` returns false.
     ///
     /// - Parameters:
-    ///   - interval: how often `isWanted` is asked.
-    ///   - stopping: the signal and the time that `stop` gets.
-    /// - Returns: nil when the program was stopped.
+    ///   - interval: How often `isWanted` is called.
+    ///   - stopping: The signal that stops the program, and how long to wait for the exit after sending the
+    ///     signal.
+    /// - Returns: How the program terminated, or nil if this method had to stop it.
     public func finish(
         until deadline: Deadline = .never, every interval: Duration = .milliseconds(100),
         stopping: (signal: Int32, within: Duration?) = (killSignal, nil),
@@ -248,11 +261,13 @@ public final class ChildProcess {
         return nil
     }
 
-    /// Signals the program and waits for its end. SIGKILL goes to its process group, since a shell's command
-    /// or a worker would go on alone.
+    /// Sends a signal to the program, and waits for the program to exit. SIGKILL is sent to the whole process
+    /// group, because otherwise the program's own children, such as a shell's command or a worker, would keep
+    /// running.
     ///
-    /// - Parameter limit: for a program that may hang on a disk.
-    /// - Returns: nil when it still runs.
+    /// - Parameter limit: The longest time to wait, or nil to wait forever. Set a limit for a program that
+    ///   may be stuck in disk I/O.
+    /// - Returns: How the program terminated, or nil if it is still running after `limit`.
     @discardableResult
     public func stop(by number: Int32 = killSignal, within limit: Duration? = nil) throws(SystemError)
         -> Exit?
@@ -269,7 +284,8 @@ public final class ChildProcess {
         }
     }
 
-    /// Reads one piece if there is one; false when there is none (now or any more).
+    /// Reads one chunk of captured output without blocking. Returns false if no output is available at the
+    /// moment, or if the pipe is closed.
     @discardableResult
     private func readPiece(_ stream: Stream, _ onOutput: ((Stream, ArraySlice<UInt8>) -> Void)?) -> Bool {
         guard var capture = captures[stream], capture.fd >= 0 else { return false }
@@ -287,7 +303,8 @@ public final class ChildProcess {
         return false
     }
 
-    /// The two ends of one output while the child is made.
+    /// The file descriptors that connect one output stream while the child is being started. `childEnd` is
+    /// given to the child, and `ourEnd` is the read end of the pipe if the output is captured.
     private struct Plumbing {
         var childEnd: Int32 = -1
         var ourEnd: Int32 = -1
@@ -321,7 +338,7 @@ public final class ChildProcess {
     }
 }
 
-/// Calls `body` with a null-terminated array of C strings that lives as long as the call.
+/// Calls `body` with a null-terminated array of C strings. The array is valid only during the call.
 private func withCStrings<Result>(
     _ strings: [String], _ body: (UnsafePointer<UnsafeMutablePointer<CChar>?>) -> Result
 ) -> Result {

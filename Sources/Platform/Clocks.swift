@@ -2,7 +2,8 @@ internal import CLinux
 internal import Glibc
 public import Synchronization
 
-/// The clock of every lease, promise and deadline: it runs on while the machine sleeps and is never set.
+/// The monotonic clock (CLOCK_BOOTTIME) that measures every deadline, including the leader's lease and the
+/// voters' promises not to vote. The clock keeps counting while the machine is suspended, and cannot be set.
 public enum BootClock {
     public static func now() -> Instant {
         var time = timespec()
@@ -28,25 +29,27 @@ extension timespec {
     }
 }
 
-/// The clock on the wall: only ever printed, never compared, because operators and NTP set it.
+/// The system's calendar time (CLOCK_REALTIME). It must not be used to measure leases or timeouts, because
+/// operators and NTP can change it.
 public enum WallClock {
-    /// Seconds and nanoseconds since 1970 in UTC.
+    /// Returns the current time, as seconds and nanoseconds since 1970 in UTC.
     public static func now() -> (seconds: Int64, nanoseconds: Int64) {
         var time = timespec()
         clock_gettime(CLOCK_REALTIME, &time)
         return (Int64(time.tv_sec), Int64(time.tv_nsec))
     }
 
-    /// Whether something keeps it right, such as chrony; nil when the kernel does not say.
+    /// Whether a time service, such as chrony, keeps the system clock synchronized. The value is nil if the
+    /// kernel cannot be queried.
     public static var isKept: Bool? {
         let word = clinux_is_clock_kept()
         return word < 0 ? nil : word == 1
     }
 
-    /// The time as "2026-11-21T02:00:00.123Z".
+    /// Returns the current time in the form "2026-11-21T02:00:00.123Z".
     public static func iso8601() -> String { iso8601(now()) }
 
-    /// A given time as "2026-11-21T02:00:00.123Z".
+    /// Formats `time` in the form "2026-11-21T02:00:00.123Z".
     public static func iso8601(_ time: (seconds: Int64, nanoseconds: Int64)) -> String {
         var seconds = time_t(time.seconds)
         var parts = tm()
@@ -63,11 +66,13 @@ public enum WallClock {
     }
 }
 
-/// Which boot of the machine this is: what was promised or started in another boot no longer binds or runs.
+/// Identifies the current boot of the machine. Stored state includes this ID so that a reboot can be
+/// detected: processes and `BootClock` deadlines from an earlier boot are no longer valid.
 public enum BootID {
-    /// The kernel's random name of this boot, without the trailing newline.
+    /// The random ID that the kernel has generated for this boot, without the trailing newline.
     ///
-    /// - Throws: when /proc is not mounted; nothing that depends on the boot may then be trusted.
+    /// - Throws: A `SystemError` if /proc is not mounted. The caller must then not trust any state that is
+    ///   valid for one boot only.
     public static var current: String {
         get throws(SystemError) {
             let bytes = try Files.readAll("/proc/sys/kernel/random/boot_id", limit: 128)
@@ -76,7 +81,7 @@ public enum BootID {
     }
 }
 
-/// Random bytes from the kernel, good enough for secrets and nonces.
+/// Provides cryptographically secure random bytes from the kernel, for secrets and nonces.
 public enum SecureRandom {
     public static func bytes(_ count: Int) -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: count)
@@ -95,22 +100,23 @@ public enum SecureRandom {
         return bytes
     }
 
-    /// A seed for a generator of one's own.
+    /// Returns a random seed for a pseudo-random number generator.
     public static func seed() -> UInt64 {
         UInt64(bigEndianBytes: bytes(8))
     }
 
-    /// At least 150 random bits as letters and digits that survive shells, URLs and connection strings.
+    /// Returns a password with at least 150 random bits. It has only letters and digits, so it needs no
+    /// quoting in shells, URLs or connection strings.
     public static func password() -> String {
         let letters = Array("ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz23456789")
         return String(bytes(32).map { letters[Int($0) % letters.count] })
     }
 
-    /// 256 bits, in hexadecimal.
+    /// Returns a random key of 256 bits, in hexadecimal.
     public static func key() -> String { bytes(32).hexadecimal }
 }
 
-/// What this machine is called.
+/// Provides the host name of this machine.
 public enum HostName {
     public static var current: String {
         var buffer = [CChar](repeating: 0, count: 256)

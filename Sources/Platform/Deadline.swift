@@ -2,7 +2,7 @@ internal import CLinux
 internal import Glibc
 @_exported public import Units
 
-/// The instant at which a wait ends, or `.never`.
+/// The time on `BootClock` at which a wait times out, or `.never` for a wait without a timeout.
 public typealias Deadline = Instant
 
 extension Instant {
@@ -10,25 +10,26 @@ extension Instant {
 
     public var isPast: Bool { BootClock.now() >= self }
     public var elapsed: Duration { BootClock.now() - self }
-    /// Zero once it is past.
+    /// The time that is left until this instant, or zero if the instant has passed.
     public var remaining: Duration { max(.zero, self - BootClock.now()) }
 
-    /// What remains as poll(2) takes it: milliseconds, rounded up.
+    /// The remaining time as a timeout for poll(2): milliseconds, rounded up, or -1 for `.never`.
     public var pollTimeout: Int32 {
         self == .never ? -1 : Int32(clamping: (remaining + .nanoseconds(999_999)).milliseconds)
     }
 
-    /// The poll interval for something that is usually quick: a tenth of the time since `start`.
+    /// Returns a poll interval that grows as a wait gets longer: a tenth of the time since `start`, limited
+    /// to `bounds`.
     ///
-    /// A Postgres that replays WAL for minutes writes a line to the server log for each session that it
-    /// refuses.
+    /// A short wait thus ends promptly, and a long wait causes few polls. This matters because a Postgres
+    /// that replays WAL for minutes writes a line to the server log for each connection that it refuses.
     public static func rest(since start: Instant, within bounds: ClosedRange<Duration>) -> Duration {
         (start.elapsed / 10).clamped(to: bounds)
     }
 
-    /// Tests a condition until it holds, at least once.
+    /// Calls `holds` repeatedly, and at least once, until it returns true.
     ///
-    /// - Returns: false when the timeout expired first.
+    /// - Returns: False if the timeout expired first.
     @discardableResult
     public static func poll(for timeout: Duration, every interval: Duration, until holds: () throws -> Bool)
         rethrows -> Bool
@@ -36,7 +37,8 @@ extension Instant {
         try Wait.run(timeout, every: interval) { _ in try holds() ? true : nil } ?? false
     }
 
-    /// Sleeps between two polls of something that cannot be waited for. Never on the control thread.
+    /// Blocks the calling thread for `duration`, for example between two polls. Never call this function on
+    /// the control thread, which runs the agent's event loop.
     public static func pause(_ duration: Duration) {
         var end = timespec(after(duration))
         while clock_nanosleep(CLOCK_BOOTTIME, TIMER_ABSTIME, &end, nil) == EINTR {}

@@ -1,6 +1,8 @@
-/// Explains in words why a JSON text could not be decoded. Swift's own description is a dump of its types.
+/// Turns a JSON decoding error into a readable message. Swift's own description of such an error is a dump of
+/// internal types.
 public enum DecodingFailure {
-    /// Says where the text is wrong, and how. It never quotes a value, because the text may hold passwords.
+    /// Returns a message that says which JSON field is wrong, and in what way. The message never quotes a
+    /// value, because the JSON may contain passwords.
     public static func explanation(of error: any Error) -> String {
         guard let error = error as? DecodingError else { return "\(error)" }
         return switch error {

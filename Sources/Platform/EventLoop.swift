@@ -2,12 +2,12 @@ internal import CLinux
 internal import Glibc
 internal import Synchronization
 
-/// Names a timer of one `EventLoop`, so that it can be cancelled.
+/// Identifies a timer of an `EventLoop`, so that the timer can be cancelled.
 public struct TimerID: Hashable, Sendable {
     fileprivate let number: UInt64
 }
 
-/// What to wait for on a descriptor.
+/// The I/O events that the event loop waits for on a file descriptor.
 public struct Interest: OptionSet, Sendable {
     public let rawValue: UInt8
     public init(rawValue: UInt8) { self.rawValue = rawValue }
@@ -15,8 +15,9 @@ public struct Interest: OptionSet, Sendable {
     public static let write = Interest(rawValue: 2)
 }
 
-/// What a descriptor is ready for. `hangup` (the peer is gone or the descriptor is in error) always comes
-/// together with what was waited for, so that reading or writing brings the reason to light.
+/// The I/O events that have occurred on a file descriptor. `hangup` means that the peer has disconnected or
+/// the descriptor has an error. `hangup` is always reported together with the events that the handler asked
+/// for, so that the handler's next read or write returns the actual error.
 public struct Readiness: OptionSet, Sendable {
     public let rawValue: UInt8
     public init(rawValue: UInt8) { self.rawValue = rawValue }
@@ -25,28 +26,35 @@ public struct Readiness: OptionSet, Sendable {
     public static let hangup = Readiness(rawValue: 4)
 }
 
-/// One thread that waits for descriptors, times and posted work, and runs their handlers one after the other.
+/// A single-threaded event loop on epoll. It waits for file descriptors, timers and work posted by other
+/// threads, and runs their handlers one at a time.
 ///
-/// Level-triggered: a handler is called again until it has read or written what was ready. Everything but
-/// `post` and `stop` MUST be called on the loop's own thread (or before `run`); handlers may therefore share
-/// plain state. A handler MUST NOT block. A system call that can only fail by a bug of the caller (a closed
-/// descriptor is watched) ends the process: a loop that goes on half deaf is worse than one that is started
-/// again.
+/// The loop is level-triggered: a handler is called repeatedly for as long as its descriptor stays ready. All
+/// methods except `post`, `call` and `stop` MUST be called on the loop's own thread, or before `run`.
+/// Handlers can therefore share state without locks. A handler MUST NOT block.
 ///
-/// `@unchecked Sendable`: `mailbox` is behind its lock, `stopped` atomic, the descriptors never change; all
-/// else is only touched by the loop's thread, which `assertOnLoop` checks at run time.
+/// If a system call fails because of a bug in the caller, such as closing a descriptor that is still watched,
+/// the process terminates. A restart is safer than a loop that silently misses events.
+///
+/// `@unchecked Sendable`: `mailbox` is protected by its lock, `stopped` is atomic, and the descriptors never
+/// change. Only the loop's thread accesses the other properties, which `assertOnLoop` checks at run time.
 public final class EventLoop: @unchecked Sendable {
-    /// Work that other threads may have waiting here; more means that the loop is stuck, and is fatal.
+    /// The maximum number of posted jobs that may be waiting to run. A longer queue means that the loop is
+    /// stuck, so the process terminates.
     public static let mailboxLimit = 65_536
     private static let batchLimit = 128
 
+    /// A watched file descriptor's handler, and the events that the handler waits for.
     private struct Registration {
-        /// Tells it from an earlier one of the same descriptor.
+        /// A number that distinguishes this registration from earlier registrations of the same descriptor
+        /// number.
         let serial: UInt32
         var interest: Interest
         let handler: (Readiness) -> Void
     }
 
+    /// The state that is shared with other threads: the queue of posted jobs, and the ID of the thread that
+    /// runs the loop (0 while the loop is not running).
     private struct Mailbox {
         var work: [@Sendable () -> Void] = []
         var owner: pid_t = 0
@@ -57,7 +65,8 @@ public final class EventLoop: @unchecked Sendable {
     private let wake: Int32
     private let mailbox = Mutex(Mailbox())
     private let stopped = Atomic(false)
-    /// By descriptor: the proxy looks one up for each packet.
+    /// The registrations, indexed by file descriptor. An array is used for speed, because the proxy does a
+    /// lookup for every packet.
     private var registrations: [Registration?] = []
     private var lastSerial: UInt32 = 0
     private var timers = TimerHeap()
@@ -79,8 +88,8 @@ public final class EventLoop: @unchecked Sendable {
 
     // MARK: Descriptors
 
-    /// Calls `handler` whenever `fd` is ready. A descriptor can be watched once; it must be unwatched before
-    /// it is closed.
+    /// Calls `handler` whenever `fd` is ready. A descriptor can have only one handler at a time. The caller
+    /// must call `unwatch` before closing the descriptor.
     public func watch(
         _ fd: Int32, _ interest: Interest, _ handler: @escaping (Readiness) -> Void
     ) throws(SystemError) {
@@ -92,7 +101,8 @@ public final class EventLoop: @unchecked Sendable {
         registrations[Int(fd)] = Registration(serial: lastSerial, interest: interest, handler: handler)
     }
 
-    /// Changes what a watched descriptor waits for; an empty interest only reports a hangup.
+    /// Changes which events the loop waits for on a watched descriptor. With an empty `interest`, only a
+    /// hangup is reported.
     public func change(_ fd: Int32, _ interest: Interest) {
         assertOnLoop()
         guard let current = registration(of: fd) else {
@@ -105,11 +115,13 @@ public final class EventLoop: @unchecked Sendable {
         control(EPOLL_CTL_MOD, fd, interest, current.serial)
     }
 
-    /// Forgets a descriptor; its handler is not called again, not even for what was already reported.
+    /// Stops watching a descriptor. Its handler is never called again, not even for an event that epoll has
+    /// already returned.
     public func unwatch(_ fd: Int32) {
         assertOnLoop()
         guard let old = registration(of: fd) else { return }
-        // Released last: what ends with its handler may close or unwatch.
+        // Keep the old handler alive until the descriptor is removed. Releasing the handler can deinitialize
+        // objects that close or unwatch descriptors themselves.
         withExtendedLifetime(old) {
             registrations[Int(fd)] = nil
             control(EPOLL_CTL_DEL, fd, [])
@@ -120,9 +132,9 @@ public final class EventLoop: @unchecked Sendable {
         registrations.indices.contains(Int(fd)) ? registrations[Int(fd)] : nil
     }
 
-    // MARK: Times
+    // MARK: Timers
 
-    /// Calls `handler` once, at `time` or as soon after as the loop gets to it.
+    /// Sets a timer that calls `handler` once, at `time` or as soon as possible afterwards.
     @discardableResult
     public func at(_ time: Instant, _ handler: @escaping () -> Void) -> TimerID {
         assertOnLoop()
@@ -134,7 +146,7 @@ public final class EventLoop: @unchecked Sendable {
         at(.after(duration), handler)
     }
 
-    /// Forgets a timer; one that has fired or was cancelled before is no error.
+    /// Cancels a timer. Does nothing if the timer has already fired or was already cancelled.
     public func cancel(_ timer: TimerID) {
         assertOnLoop()
         timers.remove(timer.number)
@@ -142,8 +154,8 @@ public final class EventLoop: @unchecked Sendable {
 
     // MARK: Other threads
 
-    /// Runs `work` on the loop's thread, in the order of posting. May be called from any thread, also before
-    /// `run`.
+    /// Queues `work` to run on the loop's thread. Jobs run in the order in which they were posted. This
+    /// method may be called from any thread, even before `run`.
     public func post(_ work: @escaping @Sendable () -> Void) {
         let first = mailbox.withLock { mailbox in
             if mailbox.work.count >= Self.mailboxLimit {
@@ -157,9 +169,10 @@ public final class EventLoop: @unchecked Sendable {
         if first { ring() }
     }
 
-    /// Begins `work` on the loop's thread, and blocks the calling thread until it replies.
+    /// Runs `work` on the loop's thread, and blocks the calling thread until `work` calls `reply`.
     ///
-    /// - Returns: nil at the timeout: a loop that has stopped never replies.
+    /// - Returns: The value passed to `reply`, or nil if the timeout expires. The timeout is needed because a
+    ///   loop that has stopped never replies.
     public func call<Value: Sendable>(
         within timeout: Duration, _ work: @escaping @Sendable (_ reply: @escaping (Value) -> Void) -> Void
     ) throws(SystemError) -> Value? {
@@ -168,13 +181,14 @@ public final class EventLoop: @unchecked Sendable {
         return Wait.run(timeout, every: .zero) { replies.takeAll(within: $0.deadline.remaining).first }
     }
 
-    /// Makes `run` return after the handler that runs now. May be called from any thread.
+    /// Makes `run` return after the current handler has finished. This method may be called from any thread.
     public func stop() {
         stopped.store(true, ordering: .releasing)
         ring()
     }
 
-    /// True on the loop's thread, and on every thread as long as the loop does not run.
+    /// Whether the caller is on the loop's thread. While the loop is not running, the value is true on every
+    /// thread.
     public var isCurrent: Bool {
         let owner = mailbox.withLock { $0.owner }
         return owner == 0 || owner == clinux_thread_id()
@@ -182,7 +196,7 @@ public final class EventLoop: @unchecked Sendable {
 
     // MARK: Running
 
-    /// Runs handlers on the calling thread until `stop`. May be run again afterwards.
+    /// Runs the loop on the calling thread until `stop` is called. A stopped loop can be run again.
     public func run() {
         mailbox.withLock { $0.owner = clinux_thread_id() }
         defer {
@@ -205,10 +219,12 @@ public final class EventLoop: @unchecked Sendable {
         }
     }
 
-    /// For a loop that will not run again: timers and posted work hold their owners, which hold the loop.
+    /// Discards all timers and posted jobs of a loop that will not run again. This breaks reference cycles:
+    /// the closures retain their owners, and the owners retain the loop.
     public func dropWhatWaits() {
         assertOnLoop()
-        // Released last: an owner that ends may still cancel or post.
+        // Release the closures only after both queues are reset, because the `deinit` of an object that they
+        // retain may call `cancel` or `post`.
         let dropped = (timers, mailbox.withLock { exchange(&$0.work, with: []) })
         withExtendedLifetime(dropped) { timers = TimerHeap() }
     }
@@ -220,7 +236,8 @@ public final class EventLoop: @unchecked Sendable {
         case timer: fireTimers()
         case wake: runPosted()
         case let fd:
-            // An earlier handler of this batch may have unwatched it, and another may have its number now.
+            // Ignore a stale event. An earlier handler in this batch may have unwatched the descriptor, and a
+            // new descriptor may already be using the same number.
             guard let watched = registration(of: fd), watched.serial == event.data.u64 >> 32 else { return }
             watched.handler(Self.readiness(event.events, watched.interest))
         }
@@ -235,18 +252,19 @@ public final class EventLoop: @unchecked Sendable {
     private func fireTimers() {
         drain(timer)
         armedFor = .never
-        // Only what was due when we came here: a handler that sets a timer in the past must not starve the
-        // rest.
+        // Fire only the timers that are already due at this point. Otherwise a handler that keeps setting
+        // timers in the past would starve all other events.
         let now = BootClock.now()
         for number in timers.takeDue(at: now) { timers.takeHandler(number)?() }
     }
 
-    /// Sets the one timerfd to the earliest timer. Each heartbeat puts timers off, and their former times
-    /// would wake the thread for nothing.
+    /// Sets the loop's single timerfd to the time of the earliest timer. The timerfd is also moved to a later
+    /// time: each heartbeat postpones timers, and their old times would wake the thread needlessly.
     private func armTimer() {
         guard let earliest = timers.earliest, earliest != armedFor else { return }
         armedFor = earliest
-        // Zero would disarm it; the past fires at once.
+        // A time of zero would disarm the timerfd, so use at least 1 ns. Any other time in the past fires
+        // immediately.
         let time = max(Instant(nanoseconds: 1), earliest)
         var setting = itimerspec(it_interval: timespec(), it_value: timespec(time))
         if timerfd_settime(timer, Int32(TFD_TIMER_ABSTIME), &setting, nil) != 0 {
@@ -257,13 +275,14 @@ public final class EventLoop: @unchecked Sendable {
     }
 
     private func ring() {
-        // Only EAGAIN is possible, when the counter is full: then it rings already.
+        // The write can fail only with EAGAIN, when the eventfd's counter is full. In that case a wake-up is
+        // already pending.
         _ = eventfd_write(wake, 1)
     }
 
     private func drain(_ fd: Int32) {
         var counter: UInt64 = 0
-        // Nothing to read is fine: the event was for an earlier ring.
+        // A failed read is harmless: it means that an earlier read has already reset the counter.
         _ = read(fd, &counter, 8)
     }
 

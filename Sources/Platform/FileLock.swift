@@ -1,12 +1,14 @@
 internal import CLinux
 internal import Glibc
 
-/// An flock held on a file or directory until `release` or the end of the process.
+/// An exclusive `flock` on a file or directory. The lock is held until this object is deinitialized or the
+/// process exits.
 public final class FileLock: Sendable {
-    /// Somebody else holds the lock.
+    /// The error that is thrown when the lock is already held by someone else.
     public struct Held: Error, CustomStringConvertible {
         public let path: String
-        /// The holder, when /proc/locks tells (not across PID namespaces).
+        /// The PID of the process that holds the lock. It is nil if /proc/locks does not show the holder, for
+        /// example because the holder is in another PID namespace.
         public let holder: Int32?
         public var description: String {
             "\(path) is locked by " + (holder.map { "process \($0)" } ?? "another process")
@@ -16,7 +18,8 @@ public final class FileLock: Sendable {
     public let fd: Int32
     public let path: String
 
-    /// One that this process holds already, from before it became this program.
+    /// Wraps a lock that this process already holds, because it inherited the descriptor `fd` across an
+    /// `exec`.
     public init(fd: Int32, path: String) {
         self.fd = fd
         self.path = path
@@ -24,7 +27,7 @@ public final class FileLock: Sendable {
 
     deinit { close(fd) }
 
-    /// Whether the lock can be had is asked once, without waiting; children do not inherit it.
+    /// Opens `path` and tries once to lock it, without waiting. Child processes do not inherit the lock.
     static func take(_ path: String, flags: Int32) throws -> FileLock {
         let fd = try system("open", path) { open(path, flags | O_CLOEXEC, 0o600) }
         do {
@@ -38,7 +41,7 @@ public final class FileLock: Sendable {
         return FileLock(fd: fd, path: path)
     }
 
-    /// The pid in the line of /proc/locks that names the file behind `fd`.
+    /// Returns the PID that /proc/locks lists as holding the lock on the file `fd`, or nil if none is listed.
     private static func holder(of fd: Int32) -> Int32? {
         var status = stat()
         guard fstat(fd, &status) == 0, let locks = try? Files.readText("/proc/locks") else { return nil }
@@ -46,7 +49,7 @@ public final class FileLock: Sendable {
         let minor = String(clinux_device_minor(status.st_dev), radix: 16)
         let file = "\(padded(major)):\(padded(minor)):\(status.st_ino)"
         for line in locks.split(separator: "\n") {
-            // "1: FLOCK  ADVISORY  WRITE 1234 fe:00:5678 0 EOF"
+            // A line of /proc/locks looks like this: "1: FLOCK  ADVISORY  WRITE 1234 fe:00:5678 0 EOF".
             let words = line.split(separator: " ")
             if words.count > 5, words[1] == "FLOCK", words[5] == file { return Int32(words[4]) }
         }
@@ -59,16 +62,17 @@ public final class FileLock: Sendable {
 }
 
 extension Files {
-    /// Locks a file, made if need be, for this process alone; does not wait.
+    /// Takes an exclusive lock on a file, without waiting. Creates the file if it does not exist.
     ///
-    /// - Throws: `FileLock.Held` naming the holder, or `SystemError`.
+    /// - Throws: `FileLock.Held` if another process holds the lock, or `SystemError` for any other failure.
     public static func lock(_ path: String) throws -> FileLock {
         try FileLock.take(path, flags: O_RDWR | O_CREAT)
     }
 
-    /// Locks a directory itself, without a file in it; does not wait.
+    /// Takes an exclusive lock on a directory, without waiting. The directory itself is locked, so no lock
+    /// file is created.
     ///
-    /// - Throws: `FileLock.Held` naming the holder, or `SystemError`.
+    /// - Throws: `FileLock.Held` if another process holds the lock, or `SystemError` for any other failure.
     public static func lockDirectory(_ path: String) throws -> FileLock {
         try FileLock.take(path, flags: O_RDONLY | O_DIRECTORY)
     }

@@ -1,11 +1,12 @@
 internal import CLinux
 internal import Glibc
 
-/// Links, trees, and parts of files.
+/// File operations for links, directory trees, file metadata and parts of files. "Durably" means that the
+/// change is flushed to disk before the function returns.
 extension Files {
-    /// Writes a text file durably unless it holds this text already.
+    /// Durably replaces a file's content with `text`, unless the file already contains exactly that text.
     ///
-    /// - Returns: whether it was written.
+    /// - Returns: Whether the file was written.
     @discardableResult
     public static func replaceIfDifferent(_ path: String, _ text: String) throws(SystemError) -> Bool {
         if let old = try? readText(path), old == text { return false }
@@ -13,8 +14,11 @@ extension Files {
         return true
     }
 
-    /// Rewrites somebody's file durably. It keeps its mode, and a link stays one where the file behind it can
-    /// be replaced.
+    /// Durably replaces the content of an existing file that Matriarch did not create. The file keeps its
+    /// permissions, and is made readable and writable by its owner.
+    ///
+    /// If `path` is a symbolic link and the directory of its target is writable, the target is replaced and
+    /// the link is kept. Otherwise the link is replaced by a regular file.
     public static func rewrite(_ path: String, _ bytes: [UInt8]) throws(SystemError) {
         var file = path
         if let resolved = realpath(path, nil) {
@@ -25,7 +29,8 @@ extension Files {
         try replaceDurably(file, bytes, mode: try mode(of: path) | 0o600)
     }
 
-    /// Replaces a small file in one step for all who read it in this boot; not flushed.
+    /// Replaces a small file atomically, so that readers see either the old or the new content. The change is
+    /// not flushed to disk, so it may not survive a crash of the machine.
     public static func replace(_ path: String, _ text: String) throws(SystemError) {
         let temporary = path + ".new"
         if exists(temporary) { try system("unlink", temporary) { unlink(temporary) } }
@@ -33,7 +38,7 @@ extension Files {
         try system("rename", "\(temporary) to \(path)") { rename(temporary, path) }
     }
 
-    /// Reads bytes from the middle of a file; fewer where the file ends earlier.
+    /// Reads `count` bytes of a file, starting at `offset`. Returns fewer bytes if the file ends earlier.
     public static func read(_ path: String, at offset: UInt64, count: Int) throws(SystemError) -> [UInt8] {
         let fd = try system("open", path) { open(path, O_RDONLY | O_CLOEXEC) }
         defer { close(fd) }
@@ -43,7 +48,7 @@ extension Files {
         return Array(bytes[..<got])
     }
 
-    /// Changes some bytes in the middle of a file, durably.
+    /// Overwrites part of an existing file, starting at `offset`, and flushes the file to disk.
     public static func overwrite(_ path: String, at offset: UInt64, with bytes: [UInt8]) throws(SystemError) {
         let fd = try system("open", path) { open(path, O_WRONLY | O_CLOEXEC) }
         defer { close(fd) }
@@ -51,7 +56,8 @@ extension Files {
         try system("fsync", path) { fsync(fd) }
     }
 
-    /// Copies a file, flushed when this returns; the new name is not.
+    /// Copies a file, and flushes the copy's content to disk. The directory that contains the copy is not
+    /// flushed.
     public static func copyDurably(_ source: String, to target: String) throws(SystemError) {
         let from = try system("open", source) { open(source, O_RDONLY | O_CLOEXEC) }
         defer { close(from) }
@@ -66,9 +72,10 @@ extension Files {
         try system("fsync", target) { fsync(to) }
     }
 
-    /// The names in a directory; none when there is no such directory.
+    /// Returns the names of the entries in a directory, or an empty array if the directory does not exist.
     ///
-    /// - Throws: for one that can't be read, which must not be taken for an empty one.
+    /// - Throws: A `SystemError` if the directory cannot be read, so that an unreadable directory is not
+    ///   mistaken for an empty one.
     public static func listIfPresent(_ path: String) throws(SystemError) -> [String] {
         do { return try list(path) } catch {
             if error.code == ENOENT || error.code == ENOTDIR { return [] }
@@ -76,18 +83,19 @@ extension Files {
         }
     }
 
-    /// Whether certainly nothing is there. Without permission, or on a failing disk, nobody knows.
+    /// Returns whether `path` definitely does not exist. Returns false if that cannot be determined, for
+    /// example because of missing permissions or an I/O error.
     public static func isMissing(_ path: String) -> Bool {
         var status = stat()
         return lstat(path, &status) != 0 && (errno == ENOENT || errno == ENOTDIR)
     }
 
-    /// Creates a hard link.
+    /// Creates `name` as a hard link to the existing file `path`.
     public static func link(_ path: String, to name: String) throws(SystemError) {
         try system("link", "\(path) to \(name)") { Glibc.link(path, name) }
     }
 
-    /// Where a symbolic link leads; nil when it is no link.
+    /// Returns the target of a symbolic link, or nil if `link` is not a readable symbolic link.
     public static func target(of link: String) -> String? {
         var bytes = [CChar](repeating: 0, count: 4096)
         let length = readlink(link, &bytes, bytes.count)
@@ -95,7 +103,8 @@ extension Files {
         return String(decoding: bytes[..<length].map(UInt8.init(bitPattern:)), as: UTF8.self)
     }
 
-    /// Makes a symbolic link, or lets one lead elsewhere, in one durable step.
+    /// Creates a symbolic link, or changes the target of an existing link. The change is atomic and is
+    /// flushed to disk.
     public static func replaceLink(_ link: String, to target: String) throws(SystemError) {
         let temporary = link + ".matriarch"
         unlink(temporary)
@@ -103,13 +112,14 @@ extension Files {
         try renameDurably(temporary, to: link)
     }
 
-    /// `S_IFREG`, `S_IFLNK` and so on; nil when nothing is there.
+    /// Returns the file type of `path`, such as `S_IFREG` or `S_IFLNK`, without following a symbolic link.
+    /// Returns nil if the path does not exist or cannot be accessed.
     public static func kind(of path: String) -> UInt32? {
         var status = stat()
         return lstat(path, &status) == 0 ? status.st_mode & S_IFMT : nil
     }
 
-    /// The permissions of what a path leads to.
+    /// Returns the permission bits of a file or directory, following symbolic links.
     public static func mode(of path: String) throws(SystemError) -> UInt32 {
         var status = stat()
         try system("stat", path) { stat(path, &status) }
@@ -121,14 +131,14 @@ extension Files {
         return stat(path, &status) == 0 ? UInt64(status.st_size) : nil
     }
 
-    /// Whether two paths lead to the same file or directory.
+    /// Returns whether two paths refer to the same file or directory, by comparing device and inode numbers.
     public static func isSame(_ one: String, _ other: String) -> Bool {
         var (left, right) = (stat(), stat())
         return stat(one, &left) == 0 && stat(other, &right) == 0
             && (left.st_dev, left.st_ino) == (right.st_dev, right.st_ino)
     }
 
-    /// Makes a directory and those above it that are missing, durably.
+    /// Creates a directory and any missing parent directories, and flushes the new entries to disk.
     public static func makeDirectories(_ path: String, mode: UInt32) throws(SystemError) {
         if isDirectory(path) { return }
         try makeDirectories(directory(of: path), mode: mode)
@@ -136,7 +146,8 @@ extension Files {
         try syncDirectory(directory(of: path))
     }
 
-    /// The path itself, or with the first number behind it that makes it new.
+    /// Returns `path` if no such file exists. Otherwise returns the first of "path.2", "path.3" and so on
+    /// that does not exist.
     public static func unusedName(_ path: String) -> String {
         var (name, number) = (path, 1)
         while exists(name) {
@@ -146,15 +157,16 @@ extension Files {
         return name
     }
 
-    /// Renames a directory within its parent, durably.
+    /// Renames a file or directory within its parent directory, and flushes the parent directory to disk.
     public static func renameDurably(_ old: String, to new: String) throws(SystemError) {
         try system("rename", "\(old) to \(new)") { rename(old, new) }
         try syncDirectory(directory(of: new))
     }
 
-    /// Whether something is mounted at `path` itself, which can then be neither renamed nor removed.
+    /// Returns whether `path` is a mount point. A mount point can be neither renamed nor removed.
     ///
-    /// By the kernel's list: what is mounted from the same disk has the same device number.
+    /// This function reads the kernel's list of mounts. Comparing device numbers would miss a bind mount from
+    /// the same file system.
     public static func isMountPoint(_ path: String) -> Bool {
         guard let parent = realpath(directory(of: path), nil) else { return false }
         defer { free(parent) }
@@ -169,10 +181,11 @@ extension Files {
         }
     }
 
-    /// Removes a directory with all that is in it. One that is not there is no error.
+    /// Removes a directory and everything in it. Does nothing if the directory does not exist.
     public static func removeTree(_ path: String) throws {
         if !exists(path) { return }
-        // An hour is enough for any number of files; a hung disk must not hold the worker for ever.
+        // The timeout keeps a hung disk from blocking the worker thread forever. An hour is enough to remove
+        // any number of files.
         let (exit, _, error) = try ChildProcess.run(
             "/bin/rm", ["-rf", "--one-file-system", path], until: .after(.seconds(3600)))
         guard exit.isSuccess else { throw Failure("removing \(path): \(exit): \(error)") }
@@ -184,7 +197,8 @@ extension Files {
         public var inode: UInt
         public var seconds: Int
         public var nanoseconds: Int
-        /// The inode's last change, which a new owner or mode is too.
+        /// The inode's change time (ctime), in nanoseconds since 1970. It also changes when the file gets a
+        /// new owner or mode.
         public var changed: Int
     }
 

@@ -1,11 +1,13 @@
 internal import CLinux
 internal import Glibc
 
-/// Files and directories by path. What is written here to last is on the disk when the call returns.
+/// Operations on files and directories. A function with "Durably" in its name flushes its change to disk
+/// before it returns.
 public enum Files {
-    /// A whole small file.
+    /// Reads the entire content of a small file.
     ///
-    /// - Parameter limit: the most bytes that make sense; a longer file is refused (EFBIG), not cut.
+    /// - Parameter limit: The maximum file size, in bytes. A larger file causes an EFBIG error, and is never
+    ///   returned truncated.
     public static func readAll(_ path: String, limit: Int) throws(SystemError) -> [UInt8] {
         let fd = try system("open", path) { open(path, O_RDONLY | O_CLOEXEC) }
         defer { close(fd) }
@@ -24,16 +26,18 @@ public enum Files {
         }
     }
 
-    /// A whole small text file; bytes that are no UTF-8 are replaced.
+    /// Reads the entire content of a small text file. Bytes that are not valid UTF-8 become replacement
+    /// characters.
     public static func readText(_ path: String, limit: Int = 1 << 20) throws(SystemError) -> String {
         String(decoding: try readAll(path, limit: limit), as: UTF8.self)
     }
 
-    /// Replaces a file in one step that survives a power cut: either the old content is there, or all of the
-    /// new.
+    /// Replaces a file atomically and durably. After a power failure, the file has either the old content or
+    /// the complete new content.
     ///
-    /// A temporary file in the same directory is written, flushed and renamed, and the directory is flushed.
-    /// When it throws, the old content still stands, or (only if flushing the directory failed) either may.
+    /// The function writes a temporary file in the same directory, flushes it, renames it, and then flushes
+    /// the directory. If the function throws, the old content remains. The exception is a failure to flush
+    /// the directory, after which either version may survive.
     public static func replaceDurably(
         _ path: String, _ bytes: [UInt8], mode: UInt32 = 0o600
     ) throws(SystemError) {
@@ -48,10 +52,11 @@ public enum Files {
         try syncDirectory(directory(of: path))
     }
 
-    /// Writes over the beginning of a file, making it where it is not there; not flushed.
+    /// Overwrites the beginning of a file, and creates the file if it does not exist. The change is not
+    /// flushed to disk.
     ///
-    /// All at once for every process of this boot, as long as it is less than a page: a kill waits for the
-    /// end of the one `pwrite`.
+    /// A write of less than one memory page is atomic as long as the machine does not crash: it is a single
+    /// `pwrite`, which completes even if the process is killed.
     public static func overwrite(_ path: String, _ bytes: [UInt8], mode: UInt32 = 0o600) throws(SystemError) {
         let fd = try system("open", path) { open(path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, mode) }
         defer { Glibc.close(fd) }
@@ -59,9 +64,9 @@ public enum Files {
         guard written == bytes.count else { throw SystemError(call: "pwrite", code: EIO, detail: path) }
     }
 
-    /// Adds to the end of a file, making it where it is not there; not flushed.
+    /// Appends bytes to a file, and creates the file if it does not exist. The change is not flushed to disk.
     ///
-    /// - Returns: how long the file is now, in bytes.
+    /// - Returns: The new size of the file, in bytes.
     public static func append(_ path: String, _ bytes: [UInt8], mode: UInt32 = 0o600) throws(SystemError)
         -> Int
     {
@@ -72,23 +77,25 @@ public enum Files {
         return Int(try system("lseek", path) { lseek(fd, 0, SEEK_END) })
     }
 
-    /// Renames, over what may be there.
+    /// Renames `path` to `target`, replacing any file that already exists at `target`.
     public static func move(_ path: String, to target: String) throws(SystemError) {
         try system("rename", "\(path) to \(target)") { rename(path, target) }
     }
 
-    /// Removes a file for good. A file that is not there is no error.
+    /// Removes a file, and flushes its directory to disk. It is not an error if the file does not exist.
     public static func removeDurably(_ path: String) throws(SystemError) {
         do {
             try system("unlink", path) { unlink(path) }
         } catch {
-            // Gone by an earlier call that may not have come to flush the directory.
+            // Flush the directory even if the file is missing. An earlier call may have removed the file and
+            // been interrupted before the flush.
             if error.code != ENOENT { throw error }
         }
         try syncDirectory(directory(of: path))
     }
 
-    /// Flushes a directory's entries: creations, renames and removals in it.
+    /// Flushes a directory to disk, so that the creation, renaming or removal of its entries survives a
+    /// crash.
     public static func syncDirectory(_ path: String) throws(SystemError) {
         try sync(path, flags: O_DIRECTORY)
     }
@@ -101,7 +108,8 @@ public enum Files {
         try system("fsync", path) { fsync(fd) }
     }
 
-    /// Makes one directory; the parent must be there. One that exists is left as it is, mode included.
+    /// Creates a directory, whose parent must exist. If the directory already exists, it is left unchanged,
+    /// including its mode.
     public static func makeDirectory(_ path: String, mode: UInt32 = 0o700) throws(SystemError) {
         do {
             try system("mkdir", path) { mkdir(path, mode) }
@@ -109,18 +117,20 @@ public enum Files {
             if error.code == EEXIST, isDirectory(path) { return }
             throw error
         }
-        // mkdir obeys the umask; the mode asked for is the one that is meant.
+        // `mkdir` applies the umask, so set the requested mode explicitly.
         try system("chmod", path) { chmod(path, mode) }
     }
 
-    /// A file that has no name and is on no disk. Its descriptor stays open at an exec.
+    /// Creates an anonymous in-memory file (a memfd) that contains `bytes`, and returns its descriptor. The
+    /// descriptor stays open across an `exec`.
     public static func inMemory(_ bytes: [UInt8]) throws(SystemError) -> Int32 {
         let fd = try system("memfd_create") { clinux_memory_file() }
         try closingOnFailure(fd) { () throws(SystemError) in try writeFully(bytes[...], to: fd, "memory") }
         return fd
     }
 
-    /// True when something of that name is there, of any kind. Also false when it cannot be looked at.
+    /// Returns whether a file of any type exists at `path`. Also returns false if the path cannot be
+    /// accessed.
     public static func exists(_ path: String) -> Bool {
         var status = stat()
         return lstat(path, &status) == 0
@@ -131,7 +141,7 @@ public enum Files {
         return stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
     }
 
-    /// The names in a directory, sorted, without "." and "..".
+    /// Returns the sorted names of the entries in a directory, without "." and "..".
     public static func list(_ path: String) throws(SystemError) -> [String] {
         guard let stream = opendir(path) else {
             throw SystemError(call: "opendir", code: errno, detail: path)
@@ -150,31 +160,32 @@ public enum Files {
         return names.sorted()
     }
 
-    /// The owner of a file or directory.
+    /// Returns the user ID and group ID of the owner of a file or directory.
     public static func owner(of path: String) throws(SystemError) -> (uid: UInt32, gid: UInt32) {
         var status = stat()
         try system("stat", path) { stat(path, &status) }
         return (status.st_uid, status.st_gid)
     }
 
-    /// Bytes that an ordinary user may still write in the file system of `path`.
+    /// Returns how many bytes an unprivileged user can still write to the file system that contains `path`.
     public static func freeBytes(at path: String) throws(SystemError) -> UInt64 { try space(at: path).free }
 
-    /// A file system, in bytes.
+    /// The size and usage of a file system. Sizes are in bytes.
     public struct Space: Hashable, Sendable {
         public var total: UInt64
-        /// What an ordinary user may still write.
+        /// The free space that is available to unprivileged users, in bytes.
         public var free: UInt64
-        /// What only root may still write.
+        /// The additional free space that is reserved for root, in bytes.
         public var reserved: UInt64 = 0
-        /// Both are 0 on a file system without a limit on the number of files.
+        /// The number of inodes in use. Both `usedInodes` and `freeInodes` are 0 on a file system that does
+        /// not limit the number of files.
         public var usedInodes: UInt64 = 0
         public var freeInodes: UInt64 = 0
 
         public var used: UInt64 { total - min(total, free + reserved) }
     }
 
-    /// How large the file system of `path` is, and how much is left of it.
+    /// Returns the size and usage of the file system that contains `path`.
     public static func space(at path: String) throws(SystemError) -> Space {
         var status = statvfs()
         try system("statvfs", path) { statvfs(path, &status) }
@@ -187,13 +198,14 @@ public enum Files {
         return space
     }
 
-    /// The directory that holds `path`: "." when there is no slash.
+    /// Returns the parent directory of `path`, or "." if the path contains no slash.
     public static func directory(of path: String) -> String {
         guard let slash = path.lastIndex(of: "/") else { return "." }
         return slash == path.startIndex ? "/" : String(path[..<slash])
     }
 
-    /// Writes and flushes a file of exactly this mode.
+    /// Writes a file and flushes it to disk. The file gets exactly the permissions in `mode`, regardless of
+    /// the umask.
     private static func write(_ bytes: [UInt8], to path: String, mode: UInt32) throws(SystemError) {
         let flags = O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW
         let fd = try system("open", path) { open(path, flags, mode) }
@@ -203,7 +215,8 @@ public enum Files {
         try system("fsync", path) { fsync(fd) }
     }
 
-    /// Writes everything or throws; `path` is for the error.
+    /// Writes all of `bytes` to `fd`, continuing after partial writes. `path` is used only in the error
+    /// message.
     static func writeFully(_ bytes: ArraySlice<UInt8>, to fd: Int32, _ path: String) throws(SystemError) {
         var written = 0
         while written < bytes.count {

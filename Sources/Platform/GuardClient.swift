@@ -1,12 +1,16 @@
 internal import Glibc
 
-/// Why the guard gave no answer. Whether the request was carried out is then unknown.
+/// The reason why a request to the guard got no answer. The guard (`matriarch-guard`) is the parent process
+/// of Postgres, and stops a primary whose lease has expired.
+///
+/// After any of these failures, it is unknown whether the guard has executed the request.
 public enum GuardFailure: Error, Hashable, Sendable, CustomStringConvertible {
-    /// There is no guard, or it has closed the connection.
+    /// The guard is not running, or has closed the connection.
     case gone(String)
-    /// It did not answer in time: it is stopped or starved. The connection is given up.
+    /// The guard did not answer in time, because its process is stopped or gets no CPU time. The connection
+    /// must not be used again.
     case silent
-    /// It said something that this program does not understand.
+    /// The guard sent a packet that this program does not understand.
     case garbled(String)
 
     public var description: String {
@@ -18,13 +22,14 @@ public enum GuardFailure: Error, Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// The guard's program and where its socket is.
+/// Describes how to start the guard: its executable, its command-line options, and the path of its socket.
 public struct GuardProgram: Sendable {
     public let executable: String
     public let runtimeDirectory: String
     public let dataDirectory: String
     public var postgres: String
-    /// Where Postgres's own output goes; nil leaves it on the guard's.
+    /// The file that receives the output of Postgres. If nil, Postgres writes to the same output as the
+    /// guard.
     public let logFile: String?
     public var watchdog: (device: String, seconds: Int64)?
 
@@ -55,8 +60,11 @@ public struct GuardProgram: Sendable {
         return arguments
     }
 
-    /// Starts a guard that outlives us, for where no service manager does; its socket appears a moment later.
-    /// When one runs there already, the new one ends at once with exit status 75.
+    /// Starts the guard as a detached process that outlives the caller, for systems where no service manager
+    /// starts the guard. The guard's socket appears shortly after this method returns.
+    ///
+    /// If a guard is already running in the same runtime directory, the new guard exits immediately with
+    /// status 75.
     public func launch(standardError: ChildProcess.Output = .inherit) throws(SystemError) -> ChildProcess {
         try ChildProcess.spawn(
             executable: executable, arguments: arguments, standardOutput: .discard,
@@ -65,15 +73,19 @@ public struct GuardProgram: Sendable {
     }
 }
 
-/// One connection to the guard that blocks its caller: for worker threads, tests and tools. Not thread-safe.
+/// A blocking connection to the guard, for use by worker threads, tests and command-line programs. This class
+/// is not thread-safe.
 public final class GuardClient {
-    /// Longer than any packet of the guard.
+    /// The size of the receive buffer, in bytes. Every packet that the guard sends is smaller.
     static let packetLimit = 4096
 
     private let fd: Int32
 
-    /// - Parameter session: said as hello when given; without one only `state` can be asked.
-    /// - Throws: `GuardFailure`; `.gone` when there is no guard.
+    /// Connects to the guard.
+    ///
+    /// - Parameter session: The session number to send in a `hello` request. If nil, no `hello` is sent, and
+    ///   the guard accepts only `state` requests.
+    /// - Throws: A `GuardFailure`, which is `.gone` if the guard is not running.
     public init(socketPath: String, session: Int64?, timeout: Duration = .seconds(2)) throws {
         do {
             fd = try Sockets.connect(to: .unix(socketPath), kind: .packets)
@@ -87,10 +99,10 @@ public final class GuardClient {
 
     deinit { close(fd) }
 
-    /// Asks and waits for the answer.
+    /// Sends a request to the guard, and waits for the answer.
     ///
-    /// After `.silent` the answer may still come and would be taken for that of the next request: use a new
-    /// client.
+    /// After a `.silent` error, discard this client and create a new one. The late answer could still arrive,
+    /// and would be mistaken for the answer to the next request.
     public func request(
         _ request: GuardRequest, timeout: Duration = .seconds(2),
         onEvent: (GuardEvent) -> Void = { _ in }
@@ -119,7 +131,8 @@ public final class GuardClient {
         do {
             switch try Sockets.write(fd, request.packet) {
             case .bytes: return
-            // The guard has not taken what was sent before: the socket holds hundreds of packets.
+            // The socket buffer holds hundreds of packets, so a full buffer means that the guard has stopped
+            // reading.
             case .wouldBlock: throw GuardFailure.silent
             case .closed: throw GuardFailure.gone("matriarch-guard closed the connection")
             }
@@ -130,7 +143,7 @@ public final class GuardClient {
         }
     }
 
-    /// The next packet if one is there.
+    /// Reads the next packet from the guard without blocking. Returns nil if no packet has arrived.
     static func receive(from fd: Int32) throws(GuardFailure) -> GuardPacket? {
         var bytes = [UInt8](repeating: 0, count: packetLimit)
         let transfer: Sockets.Transfer
@@ -149,20 +162,22 @@ public final class GuardClient {
     }
 }
 
-/// One connection to the guard that never blocks: answers, events and the loss of the connection come to
-/// handlers on the loop. All methods MUST be called on the loop's thread.
+/// A non-blocking connection to the guard. Answers, events and the loss of the connection are delivered to
+/// handlers on the event loop. All methods MUST be called on the loop's thread.
 ///
-/// Answers come in the order of the requests. A request that is not answered in its time fails with
-/// `.silent`, and the connection with it, since a late answer could not be told from the next one's.
+/// The guard answers requests in order. If a request times out, it fails with `.silent` and the connection is
+/// closed, because a late answer would be mistaken for the answer to the next request.
 public final class GuardLink {
-    /// Requests that may wait for their answers.
+    /// The maximum number of requests that may be waiting for an answer.
     public static let pendingLimit = 64
-    /// A timer that fires later than this shows that the agent did not run.
+    /// If a timeout fires later than scheduled by more than this, the agent itself must have been paused.
     private static let timerLateness = Duration.milliseconds(50)
+    /// The extra time that the guard gets to answer after the agent was paused.
     private static let wakingTime = Duration.milliseconds(250)
 
     public typealias Completion = (Result<GuardAnswer, GuardFailure>) -> Void
 
+    /// A request that was sent to the guard and has not been answered yet.
     private struct Pending {
         let timer: TimerID
         let deadline: Deadline
@@ -175,10 +190,10 @@ public final class GuardLink {
     private let onEvent: (GuardEvent) -> Void
     private let onClosed: (GuardFailure) -> Void
 
-    /// Connects; send `.hello` first.
+    /// Connects to the guard. The caller must send `.hello` as the first request.
     ///
-    /// - Parameter onClosed: called once when the connection is lost, after all pending requests have failed;
-    ///   not called after `close`.
+    /// - Parameter onClosed: Called once when the connection is lost, after all pending requests have failed.
+    ///   It is not called after `close`.
     public init(
         loop: EventLoop, socketPath: String, onEvent: @escaping (GuardEvent) -> Void,
         onClosed: @escaping (GuardFailure) -> Void
@@ -205,13 +220,14 @@ public final class GuardLink {
         Glibc.close(fd)
     }
 
-    /// The guard's process, as the kernel knows it; nil when the connection is lost.
+    /// The guard's PID, as reported by the kernel for the socket. It is nil after the connection is lost.
     public var guardProcess: Int32? {
         guard fd >= 0, let peer = try? Sockets.peerCredentials(fd) else { return nil }
         return peer.pid
     }
 
-    /// Asks; `completion` is called exactly once, on the loop, and never before this returns.
+    /// Sends a request to the guard. `completion` is called exactly once, on the event loop, and never before
+    /// this method returns.
     public func send(_ request: GuardRequest, timeout: Duration, _ completion: @escaping Completion) {
         let deadline = BootClock.now() + timeout
         let timer = loop.at(deadline) { [weak self] in self?.expire(at: deadline) }
@@ -227,16 +243,18 @@ public final class GuardLink {
         }
     }
 
-    /// Ends the connection on our side; pending requests fail.
+    /// Closes the connection. All pending requests fail.
     public func close() {
         tearDown(.gone("Matriarch itself closed the connection"))
     }
 
-    /// It may be we who were held up, with the answer long there: that must not cost a healthy Postgres.
+    /// Handles the timeout of a request. It first reads the socket, because the agent itself may have been
+    /// delayed while the answer was already waiting. A false timeout could get a healthy Postgres killed.
     private func expire(at deadline: Deadline, mayWait: Bool = true) {
         readAll()
         guard pending.contains(where: { $0.deadline <= deadline }) else { return }
-        // The whole machine may have stood still, and the guard with it.
+        // If the timer fired late, the whole machine may have been paused, including the guard. In that case,
+        // give the guard one more short period to answer.
         guard mayWait, deadline.elapsed > Self.timerLateness else { return lose(.silent) }
         loop.after(Self.wakingTime) { [weak self] in self?.expire(at: deadline, mayWait: false) }
     }

@@ -1,47 +1,60 @@
-/// What the guard knows, as it says with every answer and event. See docs/internals/guard.md.
+/// The state that the guard reports with every answer and event. The guard (`matriarch-guard`) is the parent
+/// process of Postgres. See docs/internals/guard.md.
+///
+/// The agent *arms* the guard to allow Postgres to run as the primary until a deadline. Each such permission
+/// is numbered by an *epoch*, which is the Raft term in which the permission was given.
 public struct GuardState: Hashable, Sendable {
+    /// The role in which the guard currently allows Postgres to run.
     public enum Mode: String, Sendable {
-        /// No epoch is armed and no process of Postgres is left.
+        /// Postgres has no permission to be the primary (no epoch is armed), and no Postgres process is
+        /// running.
         case stopped
-        /// Postgres runs without a right to write.
+        /// Postgres is running, and has no permission to accept writes.
         case standby
-        /// An epoch is armed, whether Postgres runs yet (again) or not.
+        /// Postgres has permission to be the primary (an epoch is armed). Postgres is not necessarily running
+        /// at the moment.
         case primary
     }
 
-    /// What is being done to Postgres.
+    /// Whether the guard is currently shutting Postgres down, killing it, or doing neither.
     public enum Ending: String, Sendable { case none, stop, kill }
 
-    /// How the postmaster ended last, since the guard started it.
+    /// How and when the postmaster that the guard started last has exited.
     public struct Exit: Hashable, Sendable {
-        /// Exit status, or minus the signal.
+        /// The exit status, or the negated signal number if a signal terminated the postmaster.
         public let code: Int32
         public let at: Instant
     }
 
     public let mode: Mode
-    /// The armed epoch; nil when none is.
+    /// The epoch in which Postgres may currently run as the primary, or nil if the guard is not armed.
     public let epoch: UInt64?
-    /// Until when the armed epoch may write; 0 when none is armed.
+    /// The time at which the permission to run as the primary expires, or 0 if the guard is not armed.
     public let deadline: Deadline
-    /// The highest epoch that was ever disarmed; it and all before it can never be armed again.
+    /// The highest epoch whose permission has been withdrawn. The guard never accepts that epoch or an
+    /// earlier one again.
     public let disarmed: UInt64
-    /// Nil is the proof of death: no process of the Postgres that the guard started is left.
+    /// The postmaster's PID. Nil proves that Postgres is dead: no process remains of the Postgres that the
+    /// guard started.
     public let postmaster: Int32?
-    /// The postmaster's start in clock ticks since boot, which tells it from another process of its number.
+    /// The postmaster's start time, in clock ticks since boot. It distinguishes the postmaster from a later
+    /// process with the same PID.
     public let startTime: UInt64
     public let exit: Exit?
-    /// When the last kill was complete; nil when this Postgres was not killed.
+    /// The time at which the guard finished killing Postgres, or nil if this run of Postgres was not killed.
     public let killedAt: Instant?
     public let ending: Ending
-    /// A kill has left processes in the kernel, and all have SIGKILL pending. A guard of release 0.2 does not
-    /// tell.
+    /// Whether a kill is incomplete only because processes are blocked in the kernel. Each of them has
+    /// SIGKILL pending, so none can run Postgres code again. A guard of release 0.2 does not report this
+    /// flag.
     public let isDoomed: Bool
-    /// When a Postgres that is suspended at the deadline is killed; nil if it is killed at the deadline.
+    /// The time at which the guard kills Postgres after suspending it (with SIGSTOP) at `deadline`. It is nil
+    /// if suspension is not allowed, so that Postgres is killed at `deadline`.
     public let suspensionEnd: Deadline?
     public let isSuspended: Bool
 
-    /// Reads "mode=… epoch=… …"; nil for anything else. Unknown keys are a newer guard's, and left alone.
+    /// Parses the guard's state from text of the form "mode=… epoch=… …". Returns nil if the text is
+    /// malformed. Unknown keys are ignored, because a newer guard may add keys.
     init?(_ text: Substring) {
         var values: [Substring: Substring] = [:]
         for word in text.split(separator: " ") {
@@ -80,29 +93,37 @@ public struct GuardState: Hashable, Sendable {
     }
 }
 
-/// What can be asked of the guard.
+/// A request from the agent to the guard.
 public enum GuardRequest: Hashable, Sendable {
-    /// Who we are: the agent's start on `BootClock`. The guard obeys the newest agent that has said hello.
+    /// Identifies the agent to the guard. `session` is the agent's start time on `BootClock`. The guard obeys
+    /// only the most recently started agent that has sent this request.
     case hello(session: Int64)
     case state
-    /// Postgres with `-D` and the guard's own data directory, then `arguments`; `environment` is added to the
-    /// guard's.
+    /// Starts Postgres with `-D` and the data directory that the guard was configured with, followed by
+    /// `arguments`. The variables in `environment` are added to the guard's own environment.
     case start(standby: Bool, arguments: [String], environment: [String: String])
-    /// Gives Postgres the right to write until `deadline`.
+    /// Allows Postgres to accept writes until `deadline`.
     case arm(epoch: UInt64, deadline: Deadline, then: Expiry = .kill)
+    /// Extends the permission to accept writes until a later `deadline`.
     case renew(epoch: UInt64, deadline: Deadline, then: Expiry = .kill)
-    /// Takes the right back; only while Postgres is dead or certainly in recovery. MUST NOT be sent once
-    /// promotion was asked for: kill instead.
+    /// Withdraws the permission to accept writes, without stopping Postgres. The guard allows this only while
+    /// Postgres is dead or is certainly still in recovery. After a promotion was requested, the agent MUST
+    /// NOT send this request, and must send `kill` instead.
     case disarm(epoch: UInt64)
     case stop(Stop, boundMilliseconds: UInt32)
-    /// Ends Postgres and disarms; answered with the proof of death, or `pending` after 250 ms.
+    /// Kills Postgres, and withdraws its permission to accept writes. The guard answers when all Postgres
+    /// processes are gone, or answers `pending` after 250 ms.
     case kill
 
+    /// The Postgres shutdown mode for a `stop` request.
     public enum Stop: String, Sendable { case fast, immediate }
 
-    /// What happens at the deadline. A guard of release 0.4 always kills.
+    /// What the guard does to Postgres when the deadline passes without a renewal. A guard of release 0.4
+    /// always kills Postgres.
     public enum Expiry: Hashable, Sendable {
         case kill
+        /// The guard suspends all Postgres processes with SIGSTOP, which may take up to `within`. It kills
+        /// them if they are still suspended after the time given by `for`.
         case suspend(within: Duration, for: Duration)
 
         fileprivate var words: String {
@@ -113,7 +134,7 @@ public enum GuardRequest: Hashable, Sendable {
 
     private static let separator = "\u{1f}"
 
-    /// The packet to send.
+    /// The request, encoded as a packet for the guard's socket.
     var packet: [UInt8] {
         let text =
             switch self {
@@ -135,13 +156,14 @@ public enum GuardRequest: Hashable, Sendable {
     }
 }
 
-/// What came of a request that reached the guard.
+/// The guard's answer to a request.
 public enum GuardAnswer: Hashable, Sendable {
     case done(GuardState)
-    /// A kill goes on, but processes sit in the kernel; an event follows with the proof of death.
+    /// The guard is killing Postgres, but some processes are still blocked in the kernel. The guard sends an
+    /// event when the last process is gone.
     case pending(GuardState, survivors: String)
-    /// `reason` is the fixed word ("superseded", "stale", "over", "late", "writable", "foreign", "locked",
-    /// …).
+    /// The guard has refused the request. `reason` is a fixed keyword, such as "superseded", "stale", "over",
+    /// "late", "writable", "foreign" or "locked". docs/internals/guard.md lists the keywords.
     case refused(GuardState, reason: String, explanation: String)
 
     public var state: GuardState {
@@ -151,12 +173,12 @@ public enum GuardAnswer: Hashable, Sendable {
     }
 }
 
-/// What the guard tells by itself.
+/// A notification that the guard sends without being asked.
 public struct GuardEvent: Hashable, Sendable {
     public enum Kind: Hashable, Sendable {
-        /// Postgres has ended by itself or was stopped; nothing of it is left.
+        /// Postgres has exited by itself or after a shutdown request, and none of its processes remains.
         case exited
-        /// A kill is complete; nothing of Postgres is left.
+        /// The guard has finished killing Postgres, and no Postgres process remains.
         case killed
         /// The guard has begun to kill or to suspend Postgres.
         case fenced(reason: String)
@@ -166,7 +188,7 @@ public struct GuardEvent: Hashable, Sendable {
     public let state: GuardState
 }
 
-/// A packet from the guard.
+/// A packet received from the guard: either an answer to a request, or an event.
 enum GuardPacket: Hashable, Sendable {
     case answer(GuardAnswer)
     case event(GuardEvent)
@@ -213,8 +235,11 @@ enum GuardPacket: Hashable, Sendable {
         return (text[..<end], text[end...].dropFirst())
     }
 
-    /// The explanation is the last thing in the packet and may hold anything. `firstRange(of:)` would
-    /// page the regular expression library into the proxy.
+    /// Splits a packet at " why=" into its body and its explanation. The explanation comes last in the
+    /// packet, and may contain any characters.
+    ///
+    /// The search is written by hand, because `firstRange(of:)` would load the regular expression library
+    /// into the proxy's memory.
     private static func splitExplanation(_ text: Substring) -> (body: Substring, why: String) {
         let (mark, bytes) = (" why=".utf8, text.utf8)
         guard let start = bytes.indices.first(where: { bytes[$0...].starts(with: mark) }) else {

@@ -2,14 +2,17 @@ internal import CLinux
 internal import Glibc
 internal import Synchronization
 
-/// What happened, for the operator, on stderr. A line never blocks the thread that says it.
+/// Writes log messages for the operator to stderr, without blocking the calling thread.
 ///
-/// Lines go through a bounded queue to a thread of their own; when stderr is stuck (a full pipe, a hung
-/// terminal) the queue fills, further lines are dropped, and how many is said when the writing goes on. The
-/// journal of systemd gets each field as its own, too: `journalctl MATRIARCH_EVENT=elected`.
+/// Messages pass through a bounded queue to a dedicated writer thread. If stderr blocks, for example on a
+/// full pipe or a hung terminal, the queue fills and further messages are dropped. The number of dropped
+/// messages is logged when writing resumes.
+///
+/// Under systemd, each field of a message also becomes a journal field, so that an operator can filter with
+/// `journalctl MATRIARCH_EVENT=elected`.
 public enum Log {
     public enum Level: Int, Sendable {
-        // The numbers are syslog's.
+        // The raw values are the syslog priorities.
         case error = 3
         case warning = 4
         case notice = 5
@@ -27,7 +30,7 @@ public enum Log {
 
     public typealias Fields = [(String, String)]
 
-    /// Lines that may wait for stderr.
+    /// The maximum number of log lines that may be waiting to be written.
     public static let queueLimit = 4096
 
     public static func error(_ text: String, _ fields: Fields = []) { writer.write(.error, text, fields) }
@@ -35,24 +38,26 @@ public enum Log {
     public static func notice(_ text: String, _ fields: Fields = []) { writer.write(.notice, text, fields) }
     public static func info(_ text: String, _ fields: Fields = []) { writer.write(.info, text, fields) }
 
-    /// Waits until all lines said so far are written, for `timeout` at most: the last act before the process
-    /// ends.
+    /// Waits until all queued log lines are written, or until `timeout` expires. Call this function just
+    /// before the process exits.
     public static func flush(within timeout: Duration = .seconds(1)) {
         Deadline.poll(for: timeout, every: .milliseconds(1)) { !writer.isBusy }
     }
 
-    /// One JSON object per line instead of text; the journal has its own form.
+    /// Chooses whether each message is written as one line of JSON instead of plain text. The choice has no
+    /// effect on output to the systemd journal.
     public static func writeJSON(_ isWanted: Bool) { isJSON.store(isWanted, ordering: .relaxed) }
 
     fileprivate static let isJSON = Atomic<Bool>(false)
     private static let writer = LogWriter(descriptor: STDERR_FILENO, capacity: queueLimit)
 }
 
-/// The queue and the thread behind `Log`.
+/// Implements `Log`: formats the messages, queues them, and writes them on a dedicated thread.
 final class LogWriter: Sendable {
     private struct Entry: Sendable {
         var line: [UInt8]
-        /// For the journal; empty for any other stream.
+        /// The message as journal fields, each of the form `NAME=value`. The array is empty unless the log
+        /// goes to the systemd journal.
         var fields: [[UInt8]] = []
     }
 
@@ -61,7 +66,8 @@ final class LogWriter: Sendable {
     private let queue: MessageQueue<Entry>?
     private let dropped = Atomic<Int>(0)
     private let unwritten = Atomic<Int>(0)
-    /// Without room for the thread there is still a log, only one that waits for its reader.
+    /// Whether the writer thread could not be started. Messages are then written directly by the calling
+    /// thread, which may block.
     private let isBlocking = Atomic<Bool>(false)
 
     init(descriptor: Int32, capacity: Int) {
@@ -114,13 +120,14 @@ final class LogWriter: Sendable {
                 var wait = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
                 _ = poll(&wait, 1, -1)
             } else if count < 0, errno != EINTR {
-                // A closed stderr: there is nobody left to tell.
+                // The write failed, probably because stderr is closed. There is nowhere to report that error.
                 return
             }
         }
     }
 
-    /// One line: "<5>text key=value" for the journal, "2026-… notice: text key=value" for people.
+    /// Formats a message as one line. The form is "<5>text key=value" for the systemd journal. For other
+    /// output it is "2026-… notice: text key=value", or a JSON object if `json` is set.
     static func line(
         _ level: Log.Level, _ text: String, _ fields: Log.Fields, journal: Bool,
         json: Bool = Log.isJSON.load(ordering: .relaxed)
@@ -132,7 +139,8 @@ final class LogWriter: Sendable {
         return line + "\n"
     }
 
-    /// What `journalctl -o verbose` shows: the line without its level and end, and each field.
+    /// Returns the journal fields of a message, as `journalctl -o verbose` shows them. They are MESSAGE (the
+    /// line without its level prefix and newline), PRIORITY, and one MATRIARCH_ field for each of `fields`.
     static func journalFields(_ level: Log.Level, _ line: [UInt8], _ fields: Log.Fields) -> [[UInt8]] {
         let message = Array("MESSAGE=".utf8) + line.dropFirst(3).dropLast()
         let own = fields.map { key, value in
@@ -165,7 +173,8 @@ final class LogWriter: Sendable {
     }
 
     private static func oneLine(_ text: String) -> String {
-        // "\r\n" is one character.
+        // Search the bytes for a line feed, because Swift treats "\r\n" as a single `Character` that differs
+        // from "\n".
         let line =
             text.utf8.contains(UInt8(ascii: "\n"))
             ? text.split(whereSeparator: \.isNewline).joined(separator: "\\n") : text
@@ -183,7 +192,8 @@ final class LogWriter: Sendable {
         return "\"\(escaped)\""
     }
 
-    /// True when `descriptor` is the very stream to the journal that systemd names in the environment.
+    /// Returns whether `descriptor` is connected to the systemd journal, by comparing it with the stream that
+    /// systemd identifies in JOURNAL_STREAM.
     private static func isJournal(_ descriptor: Int32) -> Bool {
         guard let stream = getenv("JOURNAL_STREAM") else { return false }
         var status = stat()

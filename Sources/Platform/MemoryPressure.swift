@@ -1,6 +1,7 @@
-/// What the kernel did for want of memory.
+/// Reads statistics about the kernel's out-of-memory (OOM) killer.
 public enum MemoryPressure {
-    /// How many processes of this machine it has killed so far; nil when it does not say.
+    /// The number of processes that the OOM killer has killed since boot, or nil if /proc/vmstat does not
+    /// provide the number.
     public static var kills: UInt64? {
         guard let text = try? Files.readText("/proc/vmstat", limit: 1 << 16) else { return nil }
         return kills(in: text)

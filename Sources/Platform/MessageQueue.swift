@@ -2,7 +2,8 @@ internal import CLinux
 internal import Glibc
 internal import Synchronization
 
-/// A bounded queue between threads. Producers never wait: a full queue refuses.
+/// A bounded queue for passing values between threads. Producers never block: `push` fails if the queue is
+/// full.
 public final class MessageQueue<Element: Sendable>: Sendable {
     private struct State {
         var waiting: [Element] = []
@@ -11,7 +12,8 @@ public final class MessageQueue<Element: Sendable>: Sendable {
 
     private let capacity: Int
     private let state = Mutex(State())
-    /// Counts up while something waits or the queue is closed, so that consumers can sleep on it.
+    /// An eventfd that is signalled when an element is added or the queue is closed. Consumers sleep on this
+    /// descriptor while the queue is empty.
     private let bell: Int32
 
     public init(capacity: Int) throws(SystemError) {
@@ -21,9 +23,9 @@ public final class MessageQueue<Element: Sendable>: Sendable {
 
     deinit { Glibc.close(bell) }
 
-    /// Adds an element.
+    /// Adds an element to the end of the queue.
     ///
-    /// - Returns: false when the queue is full or closed; the element is then dropped.
+    /// - Returns: False if the queue is full or closed, in which case the element is dropped.
     public func push(_ element: Element) -> Bool {
         let accepted = state.withLock { state in
             if state.closed || state.waiting.count >= capacity { return false }
@@ -34,7 +36,8 @@ public final class MessageQueue<Element: Sendable>: Sendable {
         return accepted
     }
 
-    /// Waits for elements and takes all of them, in order. Empty only when the queue is closed and used up.
+    /// Blocks until the queue has elements, then removes and returns all of them in order. The result is
+    /// empty only if the queue is closed and has no elements left.
     public func takeAll() -> [Element] {
         while true {
             let (taken, closed) = state.withLock { (exchange(&$0.waiting, with: []), $0.closed) }
@@ -43,7 +46,8 @@ public final class MessageQueue<Element: Sendable>: Sendable {
         }
     }
 
-    /// Like `takeAll`, but for a while at most. Empty when nothing came, or the queue is closed and used up.
+    /// Removes and returns all elements, waiting up to `timeout` if the queue is empty. The result is empty
+    /// if no element arrived, or if the queue is closed and has no elements left.
     public func takeAll(within timeout: Duration) -> [Element] {
         let taken = takeWaiting()
         if !taken.isEmpty { return taken }
@@ -53,7 +57,8 @@ public final class MessageQueue<Element: Sendable>: Sendable {
 
     private func takeWaiting() -> [Element] { state.withLock { exchange(&$0.waiting, with: []) } }
 
-    /// Refuses further elements and lets `takeAll` come to its end.
+    /// Closes the queue. Further calls of `push` fail, and `takeAll` returns an empty array once the
+    /// remaining elements are consumed.
     public func close() {
         state.withLock { $0.closed = true }
         _ = eventfd_write(bell, 1)
@@ -63,7 +68,8 @@ public final class MessageQueue<Element: Sendable>: Sendable {
         var wait = pollfd(fd: bell, events: Int16(POLLIN), revents: 0)
         _ = poll(&wait, 1, deadline.pollTimeout)
         var counter: UInt64 = 0
-        // Another consumer may have been faster; the state is looked at again in any case.
+        // The read fails if another consumer has already reset the eventfd. That is harmless, because the
+        // caller checks the queue again in any case.
         _ = read(bell, &counter, 8)
     }
 }

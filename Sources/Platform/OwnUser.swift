@@ -1,6 +1,6 @@
 internal import Glibc
 
-/// The system user that we, and so Postgres, run as.
+/// The operating system user that this process runs as. Postgres runs as the same user.
 public enum OwnUser {
     public static var uid: UInt32 { geteuid() }
 

@@ -1,7 +1,8 @@
-/// The checksum of a page of Postgres (docs/decisions/0019-page-checksums.md). It is in this target because
-/// it runs over whole databases, and needs the optimizer.
+/// Verifies the checksum of a Postgres data page (docs/decisions/0019-page-checksums.md). The code is in the
+/// `Platform` target because it processes entire databases, and so must be compiled with optimization.
 public enum PageChecksum {
-    /// The format reads a page as rows of 32 words, with a sum for each column that begins with these.
+    /// The initial values of the 32 partial checksums. Postgres's algorithm treats a page as rows of 32
+    /// words, and computes one partial checksum for each column.
     private static let seeds: [UInt32] = [
         0x5B1F36E9, 0xB8525960, 0x02AB50AA, 0x1DE66D2A, 0x79FF467A, 0x9BB9F8A3, 0x217E7CD2, 0x83E13D2C,
         0xF8D4474F, 0xE39EB970, 0x42C6AE16, 0x993216FA, 0x7B093B5D, 0x98DAFF3C, 0xF718902A, 0x0B1C9CDB,
@@ -11,11 +12,12 @@ public enum PageChecksum {
     /// The offsets of `pd_checksum` and `pd_upper` in a page's header.
     private static let (checksumAt, upperAt) = (8, 14)
 
-    /// Whether the page has the right checksum, or was never written.
+    /// Returns whether the page has a correct checksum, or is a new page that contains only zeros.
     ///
-    /// - Parameter block: counted from the beginning of the relation, not of the file.
+    /// - Parameter block: The page's block number, counted from the start of the relation and not from the
+    ///   start of the segment file.
     public static func holds(for page: ArraySlice<UInt8>, block: UInt32) -> Bool {
-        // The format ends with two rows of zeros.
+        // Postgres's algorithm mixes in two extra rows of zeros after the page's content.
         var words = [UInt32](repeating: 0, count: page.count / 4 + 2 * seeds.count)
         let (stored, upper) = words.withUnsafeMutableBytes { bytes in
             page.withUnsafeBytes { bytes.copyMemory(from: $0) }

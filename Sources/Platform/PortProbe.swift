@@ -1,9 +1,10 @@
 internal import Glibc
 
-/// Tests whether a TCP port accepts connections. It begins to connect when it is made, so that many probes
-/// can share one deadline.
+/// Tests whether a TCP port accepts connections. The initializer starts the connection attempts, so that many
+/// probes can run in parallel and share one deadline.
 ///
-/// It resolves names and blocks, so it must not run on the control thread.
+/// A probe blocks while it resolves the host name and waits for the result. It must therefore not be used on
+/// the control thread, which runs the agent's event loop.
 public final class PortProbe {
     private var attempts: [(address: SocketAddress, socket: Int32)] = []
     private var reason: String
@@ -20,7 +21,9 @@ public final class PortProbe {
 
     deinit { for attempt in attempts { close(attempt.socket) } }
 
-    /// - Returns: why the connection failed; nil when it succeeded.
+    /// Waits until one of the host's addresses accepts the connection, or until the deadline.
+    ///
+    /// - Returns: The reason why the connection failed, or nil if it succeeded.
     public func refusal(until deadline: Deadline) -> String? {
         for (address, socket) in attempts {
             var wait = pollfd(fd: socket, events: Int16(POLLOUT), revents: 0)

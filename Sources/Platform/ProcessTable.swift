@@ -1,23 +1,25 @@
 internal import CLinux
 internal import Glibc
 
-/// The machine's processes as /proc shows them: our own way to find and end a Postgres when the guard is
-/// gone.
+/// Reads the machine's processes from /proc. The agent uses this to find and kill Postgres when
+/// `matriarch-guard`, the parent process of Postgres, is gone.
 ///
-/// A process of Postgres is known by its working directory, the data directory, which a number read from
-/// postmaster.pid cannot prove.
+/// A Postgres process is recognized by its working directory, which is the data directory. The PID in
+/// postmaster.pid is not reliable, because another process may have reused it.
 public enum ProcessTable {
     public struct Entry: Equatable, Sendable {
         public let pid: Int32
         public let uid: UInt32
         public let parent: Int32
-        /// Clock ticks since boot; with the pid it names a process for ever.
+        /// The process's start time, in clock ticks since boot. Together with the PID, it identifies the
+        /// process even after PIDs are reused.
         public let startTime: UInt64
-        /// The state letter: R, S, D (uninterruptible), Z (dead, not yet waited for), T…
+        /// The process state from /proc, such as R (running), S (sleeping), D (uninterruptible), Z (zombie)
+        /// or T (stopped).
         public let state: Character
         public let command: String
 
-        /// What names the process for ever.
+        /// A process's PID and start time, which together identify the process even after PIDs are reused.
         public struct Name: Hashable, Sendable {
             public let pid: Int32
             public let startTime: UInt64
@@ -25,11 +27,13 @@ public enum ProcessTable {
 
         public var name: Name { Name(pid: pid, startTime: startTime) }
 
-        /// A process stays the same when it wakes up, or gets another parent.
+        /// Compares only the PID and the start time, because a process remains the same process when its
+        /// state or its parent changes.
         public static func == (one: Entry, other: Entry) -> Bool { one.name == other.name }
     }
 
-    /// Processes survive `killAll`: they sit in the kernel (state D) or are not ours to end.
+    /// The error that `killAll` throws if processes are still alive at the deadline, typically because they
+    /// are blocked in the kernel (state D).
     public struct Survivors: Error, CustomStringConvertible {
         public let directory: String
         public let processes: [Entry]
@@ -39,7 +43,7 @@ public enum ProcessTable {
         }
     }
 
-    /// One process; nil when there is none of that number.
+    /// Returns the process with the given PID, or nil if there is none.
     public static func entry(_ pid: Int32) -> Entry? {
         guard let line = StatusLine(pid), let owner = try? Files.owner(of: "/proc/\(pid)"),
             let state = line[.state].first, let parent = Int32(line[.parent]),
@@ -49,16 +53,18 @@ public enum ProcessTable {
             pid: pid, uid: owner.uid, parent: parent, startTime: start, state: state, command: line.command)
     }
 
-    /// "pid (command) state ppid …", taken apart as bytes: all of a machine are read while clients wait.
+    /// The parsed content of /proc/PID/stat, which has the form "pid (command) state ppid …". The line is
+    /// split as bytes for speed, because every process on the machine may be read while clients are waiting.
     private struct StatusLine {
-        /// Numbered as in proc_pid_stat(5).
+        /// The fields that are used, with their numbers from proc_pid_stat(5).
         enum Field: Int { case state = 3, parent = 4, startTime = 22 }
 
         let command: String
         private let fields: [ArraySlice<UInt8>]
 
         init?(_ pid: Int32) {
-            // The command may hold blanks and parentheses, so it ends at the last one.
+            // The command name may itself contain spaces and parentheses, so it extends to the last closing
+            // parenthesis.
             guard let bytes = try? Files.readAll("/proc/\(pid)/stat", limit: 4096),
                 let open = bytes.firstIndex(of: UInt8(ascii: "(")),
                 let close = bytes.lastIndex(of: UInt8(ascii: ")")), open < close
@@ -67,23 +73,23 @@ public enum ProcessTable {
             fields = bytes[(close + 1)...].split(separator: UInt8(ascii: " "))
         }
 
-        /// Empty when the line ends before.
+        /// The text of a field, or an empty string if the line has too few fields.
         subscript(field: Field) -> String {
             let index = field.rawValue - Field.state.rawValue
             return index < fields.count ? String(decoding: fields[index], as: UTF8.self) : ""
         }
     }
 
-    /// The file that a process runs, and whether another has taken its place on the disk since; nil when it
-    /// can't be seen.
+    /// Returns the path of a process's executable, and whether that file was replaced or deleted after the
+    /// process started. Returns nil if the process cannot be inspected.
     public static func program(_ pid: Int32) -> (path: String, isReplaced: Bool)? {
         guard let path = Files.target(of: "/proc/\(pid)/exe") else { return nil }
         let gone = " (deleted)"
         return path.hasSuffix(gone) ? (String(path.dropLast(gone.count)), true) : (path, false)
     }
 
-    /// The names of the shared libraries that a process has loaded, and that were replaced or removed since.
-    /// Empty when the process can't be seen.
+    /// Returns the names of the shared libraries that were replaced or deleted on disk after the process
+    /// loaded them. The result is empty if the process cannot be inspected.
     public static func replacedLibraries(_ pid: Int32) -> [String] {
         let maps = (try? Files.readAll("/proc/\(pid)/maps", limit: 1 << 24)) ?? []
         let gone = Array(" (deleted)".utf8)
@@ -96,12 +102,13 @@ public enum ProcessTable {
         return Set(names).filter { $0.split(separator: ".").dropFirst().contains("so") }.sorted()
     }
 
-    /// Whether a process runs a program or a library that was replaced on the disk.
+    /// Returns whether a process uses an executable or a shared library that has since been replaced on disk.
     public static func isOutdated(_ pid: Int32) -> Bool {
         program(pid)?.isReplaced == true || !replacedLibraries(pid).isEmpty
     }
 
-    /// With which words a process was started, its own name first; nil when that can't be seen.
+    /// Returns a process's command-line arguments, starting with the program's name. Returns nil if the
+    /// process cannot be inspected.
     public static func arguments(_ pid: Int32) -> [String]? {
         guard let bytes = try? Files.readAll("/proc/\(pid)/cmdline", limit: 1 << 20), !bytes.isEmpty else {
             return nil
@@ -111,10 +118,10 @@ public enum ProcessTable {
         }
     }
 
-    /// All living processes whose working directory is `directory`; the dead that nobody has waited for are
-    /// left out.
+    /// Returns all processes whose working directory is `directory`, excluding zombies.
     ///
-    /// Others' working directories are hidden from an ordinary user: it sees its own processes only.
+    /// An unprivileged caller finds only processes of its own user, because Linux hides the working
+    /// directories of other users' processes.
     public static func processes(inDirectory directory: String) throws(SystemError) -> [Entry] {
         var wanted = stat()
         try system("stat", directory) { stat(directory, &wanted) }
@@ -129,14 +136,16 @@ public enum ProcessTable {
         return found
     }
 
-    /// Ends every process of user `uid` in `directory` and returns when none is left: the proof that Postgres
-    /// is dead.
+    /// Kills every process of user `uid` whose working directory is `directory`, and returns when none
+    /// remains. For a data directory, a normal return proves that Postgres is dead.
     ///
-    /// All are stopped first, so that none commits or forks while the others are ended. Looks again until a
-    /// whole pass finds nothing. Must not be called by a process that has this working directory itself.
+    /// All processes get SIGSTOP before SIGKILL, so that none can commit or fork while the others are being
+    /// killed. The scan is repeated until it finds no process. The calling process must not have `directory`
+    /// as its own working directory.
     ///
-    /// - Returns: how many were signalled.
-    /// - Throws: `Survivors` when some are left at the deadline; Postgres must then be taken for alive.
+    /// - Returns: The number of processes that were signalled.
+    /// - Throws: `Survivors` if processes remain at the deadline. The caller must then assume that Postgres
+    ///   is still alive.
     @discardableResult
     public static func killAll(inDirectory directory: String, uid: UInt32, until deadline: Deadline) throws
         -> Int

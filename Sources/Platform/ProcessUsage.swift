@@ -1,16 +1,16 @@
 internal import CLinux
 internal import Glibc
 
-/// What this process costs.
+/// Measures and tunes the resource usage of this process: CPU time, memory and file descriptors.
 public enum ProcessUsage {
-    /// Time that all its threads have worked.
+    /// The CPU time that all threads of this process have used, in nanoseconds.
     public static var cpuNanoseconds: Int64 {
         var time = timespec()
         clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &time)
         return Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec)
     }
 
-    /// Memory that it has in use now; nil without /proc.
+    /// The resident memory (RSS) of this process in bytes, or nil if /proc cannot be read.
     public static var residentBytes: Int? {
         guard let text = try? Files.readText("/proc/self/statm", limit: 256),
             let pages = text.split(separator: " ").dropFirst().first.flatMap({ Int($0) })
@@ -18,18 +18,21 @@ public enum ProcessUsage {
         return pages * sysconf(Int32(_SC_PAGESIZE))
     }
 
-    /// From now on large blocks go back to the kernel when they are freed, and threads share their heaps.
+    /// Configures malloc to return large blocks to the kernel when they are freed, and to share two arenas
+    /// among all threads.
     ///
-    /// Left alone, glibc takes the largest block freed so far for a usual size and keeps twice that for good
-    /// (mallopt(3), M_MMAP_THRESHOLD): one WAL segment would triple the agent.
+    /// By default, glibc raises its mmap threshold to the size of the largest block freed so far, and then
+    /// retains up to twice that much free memory (mallopt(3), M_MMAP_THRESHOLD). Reading a single WAL segment
+    /// would triple the agent's memory use.
     public static func keepHeapSmall() { clinux_limit_heap(128 << 10, 2) }
 
-    /// Returns free pages between blocks that are in use, which `free` keeps for good (malloc_trim(3)).
+    /// Releases unused heap pages to the kernel (malloc_trim(3)). `free` alone never releases pages that lie
+    /// between blocks that are still in use.
     public static func trimHeap() { clinux_trim_heap() }
 
-    /// Allows this process as many descriptors as it may ask for.
+    /// Raises this process's soft limit on open file descriptors to its hard limit.
     ///
-    /// - Returns: how many it may have now; nil when that can't be told.
+    /// - Returns: The limit that is now in effect, or nil if the limit cannot be read.
     @discardableResult
     public static func raiseDescriptorLimit() -> Int? {
         var limit = rlimit()

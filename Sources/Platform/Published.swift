@@ -1,6 +1,7 @@
 internal import Synchronization
 
-/// A value that one thread replaces and others read: readers get all of the newest, and hold nobody up.
+/// A mutex-protected value that one thread updates and other threads read. A reader always gets a complete
+/// copy of the latest value, and holds the lock only while it makes the copy.
 public final class Published<Value: Sendable>: Sendable {
     private let box: Mutex<Value>
 

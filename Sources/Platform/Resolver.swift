@@ -1,17 +1,20 @@
 internal import CLinux
 
-/// Names to addresses, without ever waiting: the system's resolver blocks for many seconds when a server is
-/// silent, so it has a thread of its own, and the last good answer stands in when it fails.
+/// Resolves host names without blocking the event loop. Lookups run on a separate thread, because the
+/// system's resolver blocks for many seconds if a DNS server does not answer. If a lookup fails, the
+/// addresses from the last successful lookup are used.
 ///
-/// All methods MUST be called on the loop's thread.
+/// All instance methods MUST be called on the event loop's thread.
 public final class Resolver {
-    /// Names that may wait to be looked up.
+    /// The maximum number of lookups that may be queued for the resolver thread.
     public static let pendingLimit = 64
 
+    /// The result of resolving a host name.
     public struct Answer: Sendable {
-        /// Empty when the name has never been resolved here.
+        /// The host's addresses. The array is empty if the name has never been resolved successfully.
         public let addresses: [SocketAddress]
-        /// Why the fresh look-up failed; the addresses are then those of the last good one.
+        /// The reason why the lookup failed, or nil if it succeeded. After a failure, `addresses` holds the
+        /// result of the last successful lookup, if any.
         public let failure: String?
     }
 
@@ -20,14 +23,18 @@ public final class Resolver {
     private var memory: AddressMemory?
     private var waiting: [String: [(port: UInt16, completion: (Answer) -> Void)]] = [:]
 
-    /// - Parameter memory: a file that keeps the last good answers for the next start.
+    /// Starts the resolver thread.
+    ///
+    /// - Parameter memory: The path of a file that preserves the last successful results across restarts, or
+    ///   nil to keep them only in memory.
     public init(loop: EventLoop, memory: String? = nil) throws(SystemError) {
         worker = try WorkerThread(name: "resolver", loop: loop, capacity: Self.pendingLimit)
         self.memory = memory.map(AddressMemory.init)
         lastGood = self.memory?.known ?? [:]
     }
 
-    /// Looks up `host` and calls `completion` on the loop: at once for a numeric address, later for a name.
+    /// Resolves `host`, and calls `completion` on the event loop. For a numeric address, `completion` is
+    /// called before this method returns.
     public func resolve(_ host: String, port: UInt16, _ completion: @escaping (Answer) -> Void) {
         if let address = SocketAddress(host: host, port: port) {
             return completion(Answer(addresses: [address], failure: nil))
@@ -46,17 +53,20 @@ public final class Resolver {
         }
     }
 
-    /// The last good addresses of a name, also from before this start. A look-up may take half a minute.
+    /// Returns the cached addresses of `host` from its last successful lookup, which may have been before a
+    /// restart. Callers use these addresses while they wait for a new lookup, which can take half a minute.
     public func known(_ host: String, port: UInt16) -> [SocketAddress] {
         lastGood[host]?.map { $0.withPort(port) } ?? []
     }
 
     public func stop() {
-        // A look-up may hang for half a minute; the thread ends after it without being waited for.
+        // Do not wait for the thread, because a lookup in progress may block for half a minute. The thread
+        // exits when that lookup returns.
         worker.stop(join: false)
     }
 
-    /// The same for a thread that may wait.
+    /// Resolves `host` on the calling thread, without using the cache. This function blocks, so it must not
+    /// be called on the event loop's thread.
     public static func addresses(of host: String, port: UInt16) -> Answer {
         if let address = SocketAddress(host: host, port: port) {
             return Answer(addresses: [address], failure: nil)
@@ -93,9 +103,9 @@ public final class Resolver {
         }
     }
 
-    /// The addresses of `host` whose reverse look-up gives that name again. This call waits.
+    /// Returns the addresses of `host` whose reverse DNS lookup gives `host` again. This function blocks.
     ///
-    /// - Returns: nil when a name server has not answered.
+    /// - Returns: The confirmed addresses, or nil if a name server did not answer.
     public static func confirmedAddresses(of host: String) -> [SocketAddress]? {
         let (found, code) = forward(host)
         guard code == 0 || code == EAI_NONAME || code == noData else { return nil }
@@ -111,7 +121,7 @@ public final class Resolver {
         return confirmed
     }
 
-    /// EAI_NODATA, which glibc hides behind _GNU_SOURCE.
+    /// The value of EAI_NODATA, which glibc defines only with _GNU_SOURCE.
     private static let noData: Int32 = -5
 
     private static func lookUp(_ host: String) -> Answer {
@@ -140,7 +150,7 @@ public final class Resolver {
 }
 
 extension SocketAddress {
-    /// The same address with another port; a unix address as it is.
+    /// Returns this address with a different port. A Unix socket address is returned unchanged.
     public func withPort(_ port: UInt16) -> SocketAddress {
         switch self {
         case .ipv4(let bytes, _): .ipv4(bytes, port: port)

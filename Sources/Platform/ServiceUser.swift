@@ -1,24 +1,26 @@
 internal import Glibc
 
-/// The system user whose rights root takes for work on the cluster's files.
+/// The unprivileged operating system user that a root process switches to before it works on the cluster's
+/// files.
 public struct ServiceUser {
     public let uid: UInt32
     public let gid: UInt32
 
     public init(_ owner: (uid: UInt32, gid: UInt32)) { (uid, gid) = owner }
 
-    /// With the group that the password file names; nil when that lacks the user.
+    /// Looks up the user's primary group in the password database. Returns nil if the database has no user
+    /// with this `uid`.
     public init?(uid: UInt32) {
         guard let entry = getpwuid(uid)?.pointee else { return nil }
         (self.uid, gid) = (uid, entry.pw_gid)
     }
 
-    /// The words that run a program as this user.
+    /// Returns a command line that runs the command `words` as this user, by means of `setpriv`.
     public func running(_ words: [String]) -> [String] {
         ["/usr/bin/setpriv", "--reuid=\(uid)", "--regid=\(gid)", "--init-groups", "--"] + words
     }
 
-    /// libpq looks for .pgpass there.
+    /// Sets HOME to this user's home directory, because libpq looks for .pgpass in that directory.
     public func exportHome() { if let home = getpwuid(uid)?.pointee.pw_dir { setenv("HOME", home, 1) } }
 
     private func takeGroups() throws(SystemError) {
@@ -27,9 +29,11 @@ public struct ServiceUser {
         }
     }
 
-    /// Makes root's process this user's. Programs that it starts can't become root again.
+    /// Switches the current process from root to this user. Programs that the process starts afterwards
+    /// cannot regain root privileges.
     ///
-    /// - Parameter mayReturn: whether `asRoot` is possible afterwards.
+    /// - Parameter mayReturn: Whether the process itself keeps the ability to regain root privileges with
+    ///   `asRoot`.
     public func become(mayReturn: Bool = false) throws(SystemError) {
         try takeGroups()
         try system("setgid") { setgid(gid) }
@@ -44,7 +48,8 @@ public struct ServiceUser {
         return try work()
     }
 
-    /// Has root do something with this user's rights. That changes the rights of all threads meanwhile.
+    /// Runs `work` with this user's privileges, and then switches back to root. The process must be running
+    /// as root. The switch affects all threads of the process while `work` runs.
     public func withRights<Value>(_ work: () throws -> Value) throws -> Value {
         var groups = [gid_t](repeating: 0, count: Int(max(0, getgroups(0, nil))))
         let (count, group) = (getgroups(Int32(groups.count), &groups), getegid())

@@ -1,23 +1,24 @@
 internal import CLinux
 internal import Glibc
 
-/// Signals as events of the loop, through a signalfd.
+/// Delivers Unix signals to a handler on the event loop, by means of a signalfd.
 public final class SignalWatch {
     private let fd: Int32
     private let loop: EventLoop
 
-    /// Blocks `signals` in the calling thread and in all that it starts, and ignores SIGPIPE.
+    /// Blocks `signals` in the calling thread and in all threads that it starts later. Also makes the process
+    /// ignore SIGPIPE.
     ///
-    /// MUST be called on the main thread before any other is made; a signal that some thread has not blocked
-    /// is taken by that thread, and ends the process.
+    /// This function MUST be called on the main thread, before any other thread is started. Otherwise a
+    /// signal could be delivered to a thread that has not blocked it, which would terminate the process.
     public static func block(_ signals: [Int32]) {
         var set = Self.set(signals)
         pthread_sigmask(SIG_BLOCK, &set, nil)
         signal(SIGPIPE, SIG_IGN)
     }
 
-    /// Calls `handler` on the loop with the number of each signal that comes. Several of one kind that come
-    /// before the loop looks are one.
+    /// Calls `handler` on the event loop with the number of each signal that arrives. If the same signal
+    /// arrives several times before the loop reads it, `handler` is called only once.
     public init(
         _ signals: [Int32], on loop: EventLoop, _ handler: @escaping (Int32) -> Void
     ) throws(SystemError) {
@@ -35,7 +36,7 @@ public final class SignalWatch {
         }
     }
 
-    /// Stops listening; the signals stay blocked.
+    /// Stops delivering signals to the handler. The signals remain blocked.
     public func stop() {
         loop.unwatch(fd)
         close(fd)

@@ -1,16 +1,17 @@
 internal import CLinux
 internal import Glibc
 
-/// Where a socket listens or connects to: a numeric IP address with a port, or a path.
+/// The address of a socket: either a numeric IP address with a port, or the path of a Unix socket.
 public enum SocketAddress: Hashable, Sendable, CustomStringConvertible {
-    /// Four bytes in network order.
+    /// An IPv4 address, as four bytes in network order.
     case ipv4([UInt8], port: UInt16)
-    /// Sixteen bytes in network order; `scope` is the interface of a link-local address, else 0.
+    /// An IPv6 address, as sixteen bytes in network order. `scope` is the interface index for a link-local
+    /// address, and 0 for other addresses.
     case ipv6([UInt8], port: UInt16, scope: UInt32)
     case unix(String)
 
-    /// A numeric address, "10.0.0.2" or "fdaa::3" (brackets and "%eth0" are understood). Nil for a name: see
-    /// `Resolver`.
+    /// Parses a numeric address, such as "10.0.0.2" or "fdaa::3". An IPv6 address may have brackets and a
+    /// zone such as "%eth0". Returns nil for a host name, which must be looked up with `Resolver`.
     public init?(host: String, port: UInt16) {
         let bare = host.hasPrefix("[") && host.hasSuffix("]") ? String(host.dropFirst().dropLast()) : host
         let parts = bare.split(separator: "%", maxSplits: 1).map(String.init)
@@ -26,14 +27,16 @@ public enum SocketAddress: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// "10.0.0.2:5501", "[fdaa::3]:5501", or without a port when there is a default.
+    /// Parses a numeric address with a port, such as "10.0.0.2:5501" or "[fdaa::3]:5501". The port may be
+    /// omitted if `defaultPort` is given.
     public init?(_ text: String, defaultPort: UInt16? = nil) {
         guard let (host, port) = Self.split(text), let port = port ?? defaultPort else { return nil }
         self.init(host: host, port: port)
     }
 
-    /// What `listen_address` stands for: `*` is all of IPv4 and all of IPv6, as far as the kernel has them;
-    /// anything else is one numeric address. Empty for a name.
+    /// Returns the addresses to listen on for a value of the `listen_address` setting. `*` gives the IPv4 and
+    /// IPv6 wildcard addresses, as far as the kernel supports each family. A numeric address gives that
+    /// address, and a host name gives an empty array.
     public static func listening(on host: String, port: UInt16) -> [SocketAddress] {
         guard host == "*" else { return SocketAddress(host: host, port: port).map { [$0] } ?? [] }
         let all: [SocketAddress] = [
@@ -43,7 +46,7 @@ public enum SocketAddress: Hashable, Sendable, CustomStringConvertible {
         return all.filter(\.hasFamily)
     }
 
-    /// Whether the kernel knows this kind of address; one without IPv6 still has "all addresses".
+    /// Whether the kernel supports this address family. The check lets `*` work on a kernel without IPv6.
     private var hasFamily: Bool {
         let probe = socket(family, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
         guard probe >= 0 else { return errno != EAFNOSUPPORT }
@@ -51,8 +54,8 @@ public enum SocketAddress: Hashable, Sendable, CustomStringConvertible {
         return true
     }
 
-    /// Host and port of "host", "host:5501", "10.0.0.2:5501", "fdaa::3" or "[fdaa::3]:5501". Nil for a bad
-    /// port or an empty host.
+    /// Splits text such as "host", "host:5501", "10.0.0.2:5501", "fdaa::3" or "[fdaa::3]:5501" into a host
+    /// and an optional port. Returns nil if the port is invalid or the host is empty.
     public static func split(_ text: String) -> (host: String, port: UInt16?)? {
         if text.hasPrefix("[") {
             guard let end = text.firstIndex(of: "]") else { return nil }
@@ -68,7 +71,8 @@ public enum SocketAddress: Hashable, Sendable, CustomStringConvertible {
         return (String(pieces[0]), port)
     }
 
-    /// The address without the port ("10.0.0.2", "fdaa::3"); a path for a unix socket.
+    /// The IP address as text without the port, such as "10.0.0.2" or "fdaa::3". For a Unix socket, the value
+    /// is its path.
     public var host: String {
         var text = [CChar](repeating: 0, count: Int(INET6_ADDRSTRLEN))
         switch self {
@@ -80,7 +84,7 @@ public enum SocketAddress: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// Nil for a unix socket.
+    /// The TCP port, or nil for a Unix socket.
     public var port: UInt16? {
         switch self {
         case .ipv4(_, let port), .ipv6(_, let port, _): port
@@ -108,7 +112,7 @@ public enum SocketAddress: Hashable, Sendable, CustomStringConvertible {
         pointer.map { String(cString: $0) } ?? "?"
     }
 
-    // MARK: The kernel's form
+    // MARK: Conversion to and from sockaddr
 
     var family: Int32 {
         switch self {
@@ -118,11 +122,11 @@ public enum SocketAddress: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// The longest path of a unix socket, in bytes.
+    /// The maximum length of a Unix socket's path, in bytes.
     public static let unixPathLimit = MemoryLayout.size(ofValue: sockaddr_un().sun_path) - 1
 
-    /// Calls `body` with the sockaddr. The path of a unix address must have been checked against
-    /// `unixPathLimit`.
+    /// Calls `body` with this address as a C `sockaddr`. The caller must have checked the path of a Unix
+    /// socket against `unixPathLimit`, because a longer path is silently truncated.
     func withSockaddr<Result>(_ body: (UnsafePointer<sockaddr>, socklen_t) -> Result) -> Result {
         var storage = sockaddr_storage()
         let length: Int
@@ -153,7 +157,9 @@ public enum SocketAddress: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// The address that `fill` (accept, getsockname…) writes; nil when it fails or writes an unknown family.
+    /// Calls `fill`, a system call such as `accept` or `getsockname` that writes a `sockaddr`. Returns the
+    /// call's result and the address that it wrote. The address is nil if the call failed or the address
+    /// family is unknown.
     static func received(_ fill: (UnsafeMutablePointer<sockaddr>, UnsafeMutablePointer<socklen_t>) -> Int32)
         -> (result: Int32, address: SocketAddress?)
     {
@@ -165,7 +171,7 @@ public enum SocketAddress: Hashable, Sendable, CustomStringConvertible {
         return (result, result < 0 ? nil : SocketAddress(storage))
     }
 
-    /// Nil unless it is an address of IPv4 or IPv6.
+    /// Converts a C `sockaddr`. Returns nil unless the address is IPv4 or IPv6.
     init?(at pointer: UnsafeMutablePointer<sockaddr>) {
         var storage = sockaddr_storage()
         let sizes: [Int32: Int] = [

@@ -1,11 +1,13 @@
 internal import CLinux
 internal import Glibc
 
-/// Sockets as plain descriptors: always non-blocking, close-on-exec, and owned (closed) by the caller.
+/// Functions that create and use sockets as plain file descriptors. Every socket is close-on-exec, and is
+/// non-blocking unless it comes from `connectBlocking`. The caller is responsible for closing the socket.
 public enum Sockets {
     public enum Kind: Sendable {
         case stream
-        /// Packets with boundaries, in order; unix sockets only.
+        /// A SOCK_SEQPACKET socket, which delivers messages in order and preserves their boundaries. This
+        /// kind is available only for Unix sockets.
         case packets
 
         fileprivate var type: Int32 {
@@ -14,22 +16,24 @@ public enum Sockets {
         }
     }
 
-    /// What a non-blocking read or write came to.
+    /// The result of a non-blocking read or write.
     public enum Transfer: Equatable, Sendable {
         case bytes(Int)
         case wouldBlock
-        /// The other side has closed (reading), or nobody reads any more (writing).
+        /// The peer has closed the connection: a read reached the end of the stream, or a write found that
+        /// the peer no longer reads.
         case closed
     }
 
     public static let backlog: Int32 = 128
 
-    // MARK: Making
+    // MARK: Creating sockets
 
-    /// Listens. A unix socket is made with `mode`, in place of a stale one: the caller holds the lock that
-    /// says so.
+    /// Creates a listening socket. A Unix socket gets the permissions in `mode`, and replaces any existing
+    /// socket file. The caller must hold a lock that guarantees that no other process still uses that file.
     ///
-    /// An IPv6 wildcard takes IPv6 only, so that "*" listens twice, once for each family.
+    /// An IPv6 socket accepts only IPv6 connections, so listening on "*" needs one socket for each address
+    /// family.
     public static func listen(
         on address: SocketAddress, kind: Kind = .stream, mode: UInt32 = 0o600
     ) throws(SystemError) -> Int32 {
@@ -48,10 +52,10 @@ public enum Sockets {
         return fd
     }
 
-    /// Begins to connect. The descriptor becomes writable when that is done; `connectionError` says how it
-    /// ended.
+    /// Starts a non-blocking connection attempt, and returns the socket. The socket becomes writable when the
+    /// attempt has finished, and `connectionError` then returns the result.
     ///
-    /// - Parameter source: the local address to come from; nil lets the kernel choose.
+    /// - Parameter source: The local address to connect from, or nil to let the kernel choose.
     public static func connect(
         to address: SocketAddress, kind: Kind = .stream, from source: SocketAddress? = nil
     ) throws(SystemError) -> Int32 {
@@ -70,19 +74,20 @@ public enum Sockets {
         return fd
     }
 
-    /// Two connected stream sockets.
+    /// Creates a pair of connected Unix stream sockets.
     public static func pair() throws(SystemError) -> (Int32, Int32) {
         var ends: [Int32] = [-1, -1]
         try system("socketpair") { socketpair(AF_UNIX, Kind.stream.type, 0, &ends) }
         return (ends[0], ends[1])
     }
 
-    /// Linux's `IP_BIND_ADDRESS_NO_PORT`. Without it `bind` searches for a port that no connection to any
-    /// server has, nor one in TIME_WAIT, and a busy source runs out of ports.
+    /// Linux's socket option `IP_BIND_ADDRESS_NO_PORT`, which delays the choice of the local port until
+    /// `connect`. Without the option, `bind` must find a port that no other connection uses, even to a
+    /// different server or in TIME_WAIT. A busy source address would then run out of ports.
     private static let bindAddressNoPort: Int32 = 24
 
-    /// Begins to connect a socket whose reads and writes block, each for at most `timeout`. The first of them
-    /// says how the connection ended.
+    /// Starts a connection attempt, and returns a blocking socket on which each read or write times out after
+    /// `timeout`. If the attempt fails, the first read or write reports the error.
     public static func connectBlocking(to address: SocketAddress, timeout: Duration) throws(SystemError)
         -> Int32
     {
@@ -99,14 +104,17 @@ public enum Sockets {
         return fd
     }
 
-    /// Takes one waiting connection; nil when none waits (or the one that did has gone again).
+    /// Accepts one pending connection. Returns nil if no connection is pending, or if the pending connection
+    /// was aborted.
     ///
-    /// - Throws: on lack of descriptors or memory, which passes: the caller should wait a moment, not spin.
+    /// - Throws: A `SystemError` if the process is out of descriptors or memory, or if `listener` is invalid.
+    ///   A shortage is temporary, so the caller should pause briefly instead of retrying in a busy loop.
     public static func accept(_ listener: Int32) throws(SystemError) -> (fd: Int32, peer: SocketAddress?)? {
         let (fd, peer) = SocketAddress.received { clinux_accept(listener, $0, $1) }
         if fd >= 0 {
             if case .unix = peer { return (fd, peer) }
-            // A connection that ended already has no options; reading it tells.
+            // Setting the option can fail if the connection is already closed. Ignore that error, because the
+            // first read detects the closed connection.
             try? set(fd, Int32(IPPROTO_TCP), TCP_NODELAY, 1)
             return (fd, peer)
         }
@@ -118,7 +126,8 @@ public enum Sockets {
         }
     }
 
-    /// Whether something listens on a unix socket; one that is too busy to answer does.
+    /// Returns whether a process listens on the Unix socket at `path`. A listener that is too busy to accept
+    /// the connection also counts.
     public static func answers(_ path: String) -> Bool {
         do {
             close(try connect(to: .unix(path)))
@@ -126,14 +135,16 @@ public enum Sockets {
         } catch { return error.code != ENOENT && error.code != ECONNREFUSED }
     }
 
-    /// The process that listens on a Unix socket for packets; nil when none does.
+    /// Returns the PID of the process that listens on the SOCK_SEQPACKET Unix socket at `path`, or nil if no
+    /// process listens.
     public static func listener(at path: String) -> Int32? {
         guard let socket = try? connect(to: .unix(path), kind: .packets) else { return nil }
         defer { close(socket) }
         return (try? peerCredentials(socket).pid).flatMap { $0 > 0 ? $0 : nil }
     }
 
-    /// How a connect ended: nil when it is established.
+    /// Returns the error with which a non-blocking connection attempt has finished, or nil if the connection
+    /// is established.
     public static func connectionError(_ fd: Int32, to address: SocketAddress? = nil) -> SystemError? {
         var code: Int32 = 0
         var length = socklen_t(MemoryLayout<Int32>.size)
@@ -144,25 +155,30 @@ public enum Sockets {
 
     // MARK: Options
 
-    /// Keepalive probes: an idle connection to a machine that is gone fails after about `seconds`. A
-    /// peer that lives but does not read is left in peace.
+    /// Enables TCP keepalive, so that an idle connection to an unreachable machine fails after about
+    /// `seconds`. A peer that is alive but does not read is not disconnected.
     public static func setKeepalive(_ fd: Int32, seconds: Int32) throws(SystemError) {
         try set(fd, SOL_SOCKET, SO_KEEPALIVE, 1)
-        // The probes span most of that time, since an outage that covers them all ends the connection.
+        // Spread the keepalive probes over most of `seconds`. An outage that covers all probes closes the
+        // connection, so probes sent close together would let a brief outage close it.
         let (count, interval): (Int32, Int32) = (5, max(1, seconds / 6))
         try set(fd, Int32(IPPROTO_TCP), TCP_KEEPIDLE, max(1, seconds - count * interval))
         try set(fd, Int32(IPPROTO_TCP), TCP_KEEPINTVL, interval)
         try set(fd, Int32(IPPROTO_TCP), TCP_KEEPCNT, count)
     }
 
-    /// Whether the other machine has not answered for about `seconds` although there is something to say.
-    /// Keepalive does not ask then. One that lives and does not read answers that it has no room.
+    /// Returns whether the peer's machine has been silent for about `seconds` while data is waiting to be
+    /// delivered. TCP keepalive does not detect this case, because it probes only idle connections.
+    ///
+    /// A peer that is alive but does not read is not silent, because it still answers TCP's window probes.
     public static func isUnanswered(_ fd: Int32, seconds: Int32) -> Bool {
-        // TCP repeats after 200 ms, and doubles its wait each time.
+        // Convert `seconds` to a number of retransmissions. TCP first retransmits after 200 ms, and doubles
+        // the interval each time.
         clinux_is_unanswered(fd, UInt32(log2(Double(seconds) * 5 + 1)))
     }
 
-    /// Who is at the other end of a unix socket, as the kernel saw it when the connection was made.
+    /// Returns the PID and user ID of the process at the other end of a Unix socket. The kernel recorded
+    /// these values when the connection was made.
     public static func peerCredentials(_ fd: Int32) throws(SystemError) -> (pid: Int32, uid: UInt32) {
         var pid: pid_t = 0
         var uid: uid_t = 0
@@ -178,8 +194,8 @@ public enum Sockets {
         SocketAddress.received { getpeername(fd, $0, $1) }.address
     }
 
-    /// The first address of this machine that others may reach: not loopback, not link-local, IPv4 before
-    /// IPv6.
+    /// Returns the first address of this machine that other machines may be able to reach. Loopback and IPv6
+    /// link-local addresses are skipped, and IPv4 is preferred to IPv6.
     public static func firstOutsideAddress() -> SocketAddress? {
         var list: UnsafeMutablePointer<ifaddrs>?
         guard getifaddrs(&list) == 0 else { return nil }
@@ -196,22 +212,23 @@ public enum Sockets {
         return found.first { $0.family == AF_INET } ?? found.first
     }
 
-    // MARK: Moving bytes
+    // MARK: Reading and writing
 
-    /// Reads into `buffer` what is there.
+    /// Reads the bytes that are currently available on the socket into `buffer`.
     public static func read(_ fd: Int32, into buffer: UnsafeMutableRawBufferPointer) throws(SystemError)
         -> Transfer
     {
         try transfer("read") { recv(fd, buffer.baseAddress, buffer.count, 0) }
     }
 
-    /// Writes as much of `bytes` as fits. A peer that is gone is `.closed`, never a signal.
+    /// Writes as many of `bytes` as fit into the socket's send buffer. If the peer has disconnected, the
+    /// result is `.closed` and no SIGPIPE is raised.
     public static func write(_ fd: Int32, _ bytes: UnsafeRawBufferPointer) throws(SystemError) -> Transfer {
         if bytes.isEmpty { return .bytes(0) }
         return try transfer("write") { send(fd, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL)) }
     }
 
-    /// Writes as much of `bytes` as fits.
+    /// Writes as many of `bytes` as fit into the socket's send buffer.
     public static func write(_ fd: Int32, _ bytes: some Collection<UInt8>) throws(SystemError) -> Transfer {
         let copy = Array(bytes)
         return try transfer("write") {
@@ -219,7 +236,8 @@ public enum Sockets {
         }
     }
 
-    /// Ends our direction of the stream; the peer reads end of file after what was written.
+    /// Shuts down the sending side of the socket. The peer reads end-of-file after the data that was already
+    /// written.
     public static func shutdownWriting(_ fd: Int32) { _ = shutdown(fd, Int32(SHUT_WR)) }
 
     private static func transfer(_ call: String, _ body: () -> Int) throws(SystemError) -> Transfer {
@@ -249,7 +267,7 @@ public enum Sockets {
         return fd
     }
 
-    /// Sets an option whose value is a number.
+    /// Sets a socket option that has an integer value.
     public static func set(_ fd: Int32, _ level: Int32, _ option: Int32, _ value: Int32) throws(SystemError) {
         var value = value
         try system("setsockopt", "option \(option)") {

@@ -1,12 +1,14 @@
 internal import Glibc
 
-/// A system call that failed: which one, why, and on what.
+/// The error from a failed system call. It holds the name of the call, the errno value, and the object that
+/// the call was applied to.
 public struct SystemError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// The call, as its manual page is named ("open", "fsync").
+    /// The name of the system call, such as "open" or "fsync".
     public let call: String
-    /// The errno value.
+    /// The errno value that the call set.
     public let code: Int32
-    /// The path, address or process concerned, with what would be right where that is known; may be empty.
+    /// The path, address or process that the call was applied to, sometimes followed by an explanation of the
+    /// limit that was violated. The text may be empty.
     public let detail: String
 
     public init(call: String, code: Int32, detail: String = "") {
@@ -15,9 +17,9 @@ public struct SystemError: Error, Hashable, Sendable, CustomStringConvertible {
         self.detail = detail
     }
 
-    /// The system's words for the code alone ("No such file or directory").
+    /// The system's message for the errno value, such as "No such file or directory".
     public var reason: String {
-        // strerror may share its buffer between threads; strerror_r never does.
+        // Use `strerror_r`, because `strerror` may share one buffer between threads.
         withUnsafeTemporaryAllocation(of: CChar.self, capacity: 128) { buffer in
             guard let start = buffer.baseAddress, strerror_r(code, start, buffer.count) == 0 else {
                 return "error \(code)"
@@ -31,10 +33,11 @@ public struct SystemError: Error, Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// Makes a system call, again when a signal interrupted it.
+/// Runs the system call in `body`, and retries it if a signal interrupts it (EINTR).
 ///
-/// - Parameter detail: what the call is about (a path, an address), only evaluated for the error.
-/// - Throws: errno as `SystemError` when `body` returns -1.
+/// - Parameter detail: The path, address or other object to mention in the error. It is evaluated only if the
+///   call fails.
+/// - Throws: A `SystemError` with the current errno if `body` returns -1.
 @discardableResult
 public func system<Result: FixedWidthInteger & SignedInteger>(
     _ call: String, _ detail: @autoclosure () -> String = "", _ body: () -> Result
@@ -47,7 +50,8 @@ public func system<Result: FixedWidthInteger & SignedInteger>(
     }
 }
 
-/// Sets a new descriptor up, and closes it when that fails.
+/// Runs `setUp` to configure the new file descriptor `fd`. If `setUp` throws, closes the descriptor so that
+/// it does not leak, and rethrows the error.
 public func closingOnFailure(_ fd: Int32, _ setUp: () throws(SystemError) -> Void) throws(SystemError) {
     do {
         try setUp()
@@ -57,7 +61,8 @@ public func closingOnFailure(_ fd: Int32, _ setUp: () throws(SystemError) -> Voi
     }
 }
 
-/// An error that is only reported: no caller tells it from another.
+/// An error that consists only of a message. Use it when callers only report the error, and do not need to
+/// distinguish it from other errors.
 public struct Failure: Error, Equatable, CustomStringConvertible {
     public let description: String
 

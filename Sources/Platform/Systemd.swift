@@ -1,22 +1,25 @@
 internal import CSystemd
 
-/// Talking to the service manager; without one every call does nothing.
+/// Sends status notifications and journal entries to systemd. The calls do nothing on a system without
+/// systemd.
 public enum Systemd {
-    /// Tells systemd about our state: "READY=1", "STATUS=…", "WATCHDOG=1", "RELOADING=1".
+    /// Sends a status notification to systemd, such as "READY=1", "STATUS=…", "WATCHDOG=1" or "RELOADING=1".
     ///
-    /// - Returns: whether anybody is there to hear it.
+    /// - Returns: Whether the notification was sent. The result is false if systemd does not supervise this
+    ///   process.
     @discardableResult
     public static func notify(_ state: String) -> Bool { sd_notify(0, state) > 0 }
 
-    /// How often "WATCHDOG=1" is expected at most; nil when no watchdog is set for this process.
+    /// The longest time that systemd allows between two "WATCHDOG=1" notifications, or nil if no watchdog is
+    /// configured for this process.
     public static var watchdogInterval: Duration? {
         var microseconds: UInt64 = 0
         return sd_watchdog_enabled(0, &microseconds) > 0 ? .microseconds(microseconds) : nil
     }
 
-    /// Sends one entry to the journal, each field as `NAME=value`.
+    /// Sends one entry to the systemd journal. Each of `fields` has the form `NAME=value`.
     ///
-    /// - Returns: false when the journal did not take it.
+    /// - Returns: False if the entry could not be sent.
     static func tellJournal(_ fields: [[UInt8]]) -> Bool {
         var bytes = fields.flatMap(\.self)
         return bytes.withUnsafeMutableBytes { buffer in

@@ -1,18 +1,23 @@
 internal import CLinux
 internal import Glibc
 
-/// A plain thread with a name. All signals are blocked in it: they belong to `SignalWatch`.
+/// A named POSIX thread. All signals are blocked in the thread, because `SignalWatch` handles them on the
+/// event loop.
 ///
-/// Its body is `@Sendable`: a closure written in main.swift's top-level code would be tied to the main actor
-/// and trap here at run time, so threads are started from functions.
+/// The thread's body is `@Sendable`. Start threads from functions, and not from the top-level code of
+/// main.swift: a closure written at top level is isolated to the main actor, and would trap when it runs on
+/// the new thread.
 public struct Thread: Sendable {
-    /// Enough for everything here; memory is only taken as the stack is used (unless it is locked).
+    /// The default stack size, which is enough for every thread in this project. The stack uses physical
+    /// memory only as it grows, unless the process has locked its memory.
     public static let standardStackBytes = 1 << 20
-    /// Above every ordinary process, below what the kernel and the guard need.
+    /// The SCHED_RR priority that `becomeRealtime` requests. It is above all ordinary processes, but below
+    /// the kernel's real-time threads and `matriarch-guard`.
     public static let realtimePriority: Int32 = 10
 
     private let handle: pthread_t
 
+    /// The thread's name and body, boxed so that they can be passed through `pthread_create`.
     private final class Start: Sendable {
         let name: String
         let body: @Sendable () -> Void
@@ -22,10 +27,11 @@ public struct Thread: Sendable {
         }
     }
 
-    /// Starts a thread. One that is neither joined nor detached keeps its stack after its end.
+    /// Starts a thread. The caller must later call `join` or `detach`, or else the thread's stack is never
+    /// freed.
     ///
-    /// - Parameter name: shown by ps and gdb; 15 bytes at most.
-    /// - Throws: when the system has no room for another thread.
+    /// - Parameter name: The name that ps and gdb show. It can be at most 15 bytes long.
+    /// - Throws: A `SystemError` if the system lacks the resources for another thread.
     @discardableResult
     public static func start(
         name: String, stackBytes: Int = standardStackBytes,
@@ -50,13 +56,14 @@ public struct Thread: Sendable {
         return nil
     }
 
-    /// Asks for SCHED_RR for the calling thread (not for its children). Where that is not permitted, lateness
-    /// of tens of milliseconds under load is normal.
+    /// Requests real-time scheduling (SCHED_RR) for the calling thread. Threads and processes that it starts
+    /// do not inherit the policy. If the request is denied, the thread keeps normal scheduling, and may run
+    /// tens of milliseconds late under load.
     public static func becomeRealtime() { _ = clinux_realtime_thread(realtimePriority) }
 
-    /// Waits for the end of the thread. Of `join` and `detach`, one must be called, once.
+    /// Waits for the thread to exit. For each thread, either `join` or `detach` must be called exactly once.
     public func join() { pthread_join(handle, nil) }
 
-    /// Lets the thread free itself at its end; nobody waits for it.
+    /// Detaches the thread, so that its resources are freed automatically when it exits.
     public func detach() { pthread_detach(handle) }
 }

@@ -1,5 +1,5 @@
-/// A warning that may come up a thousand times a second: says it once in ten seconds, with the count of those
-/// held back.
+/// Rate-limits a warning that could occur a thousand times a second. The warning is logged at most once in
+/// ten seconds, together with the number of occurrences that were suppressed.
 public struct ThrottledWarning: Sendable {
     private static let interval = Duration.seconds(10)
     private var quietUntil = Deadline.distantPast
@@ -11,7 +11,9 @@ public struct ThrottledWarning: Sendable {
         if let more = admit(at: BootClock.now()) { Log.warning(text, fields + more) }
     }
 
-    /// - Returns: what is to be said with it; nil when it is held back.
+    /// Decides whether the warning may be logged at time `now`.
+    ///
+    /// - Returns: The extra log fields to add to the warning, or nil if the warning is suppressed.
     mutating func admit(at now: Instant) -> Log.Fields? {
         if now < quietUntil {
             heldBack += 1

@@ -1,5 +1,6 @@
-/// Timers in the order of their times: a binary heap whose cancelled entries stay until they come up or
-/// outnumber the living.
+/// The event loop's timers, in a binary heap that is ordered by firing time. Cancellation is lazy: a
+/// cancelled entry stays in the heap until it reaches the top, or until cancelled entries outnumber the
+/// active timers.
 struct TimerHeap {
     struct Entry {
         let time: Instant
@@ -10,7 +11,7 @@ struct TimerHeap {
     private var handlers: [UInt64: () -> Void] = [:]
     private var nextNumber: UInt64 = 1
 
-    /// Timers of one time fire in the order in which they were set.
+    /// Orders entries by firing time. Timers with the same time fire in the order in which they were set.
     private static func before(_ left: Entry, _ right: Entry) -> Bool {
         (left.time, left.number) < (right.time, right.number)
     }
@@ -29,7 +30,7 @@ struct TimerHeap {
         if heap.count > 2 * handlers.count + 64 { compact() }
     }
 
-    /// The time of the first timer that still lives.
+    /// The firing time of the earliest timer that has not been cancelled, or nil if there is no such timer.
     var earliest: Instant? {
         mutating get {
             while let first = heap.first, handlers[first.number] == nil { removeFirst() }
@@ -37,7 +38,8 @@ struct TimerHeap {
         }
     }
 
-    /// Takes the numbers of all timers due at `now`, in order. Each stays cancellable until `takeHandler`.
+    /// Removes all timers that are due at `now` from the heap, and returns their numbers in firing order.
+    /// Each of these timers can still be cancelled until `takeHandler` is called for it.
     mutating func takeDue(at now: Instant) -> [UInt64] {
         var due: [UInt64] = []
         while let first = heap.first, first.time <= now {
@@ -47,7 +49,8 @@ struct TimerHeap {
         return due
     }
 
-    /// The handler of a timer that was taken, unless it was cancelled since.
+    /// Removes and returns the handler of a timer that `takeDue` returned. Returns nil if the timer was
+    /// cancelled in the meantime.
     mutating func takeHandler(_ number: UInt64) -> (() -> Void)? {
         handlers.removeValue(forKey: number)
     }

@@ -1,30 +1,38 @@
 internal import Glibc
 
-/// A small state that must survive a crash in the middle of writing it: two files, written in turn.
+/// Stores a small state on disk so that it survives a crash in the middle of a write. The state is written
+/// alternately to two files, called slots: `state.a` and `state.b` in the given directory.
 ///
-/// `DIRECTORY/state.a` and `state.b` each hold {magic, format, sequence, length, CRC-32C, payload}; the valid
-/// one with the higher sequence counts. The other is overwritten by the next `store`, which flushes file and
-/// directory before it returns. Damage is told, never repaired silently: whoever lost what was promised here
-/// must not act as if not. Both are written in place, so that a full disk has room for what it had before.
-/// Not for use by several threads or processes at once; lock the directory (`Files.lock`).
+/// Each slot holds a magic string, a format version, a sequence number, a length, a CRC-32C and the payload.
+/// The valid slot with the higher sequence number is the current state. `store` overwrites the other slot,
+/// and flushes it to disk before returning. Slots are overwritten in place, so that a state of unchanged size
+/// can be stored even on a full disk.
+///
+/// Corruption is reported and never repaired silently, because an agent that has lost its stored state, such
+/// as its Raft vote, must not behave as if nothing was lost.
+///
+/// Only one thread of one process may use the files at a time. Lock the directory (`Files.lock`) to ensure
+/// this.
 public struct TwoSlotFile: Sendable {
-    /// What is there at start-up.
+    /// The result of reading both slots at startup.
     public enum Loaded: Equatable, Sendable {
-        /// Neither slot exists: nothing was ever stored here.
+        /// Neither slot file exists, so no state was ever stored.
         case empty
-        /// `damagedSlot` says what is wrong with the other slot: a torn write of a newer state that was never
-        /// confirmed, or damage to the disk.
+        /// At least one slot is valid, and this is the newest valid payload. If the other slot is invalid,
+        /// `damagedSlot` describes the problem. The cause is either disk corruption, or an interrupted write
+        /// of a newer state that was never reported as stored.
         case loaded([UInt8], sequence: UInt64, damagedSlot: String?)
-        /// What was stored is lost.
+        /// No slot is valid, so the stored state is lost. The string describes the damage.
         case corrupt(String)
     }
 
-    /// The most payload bytes that a slot takes.
+    /// The maximum size of the payload, in bytes.
     public static let payloadLimit = 4 << 20
     private static let magic = Array("MTRSTATE".utf8)
     private static let format: UInt32 = 1
     private static let headerBytes = 32
 
+    /// The result of reading one slot file.
     enum Slot {
         case missing
         case good(payload: [UInt8], sequence: UInt64)
@@ -32,17 +40,18 @@ public struct TwoSlotFile: Sendable {
     }
 
     private let paths: [String]
-    /// Set by `load`; storing over what was not read could destroy the only good slot.
+    /// The slot and the sequence number for the next `store`. The value is nil until `load` or `setAside`
+    /// sets it, because writing without having read the slots could destroy the only valid one.
     private var next: (slot: Int, sequence: UInt64)?
 
     public init(directory: String) {
         paths = ["\(directory)/state.a", "\(directory)/state.b"]
     }
 
-    /// Reads both slots. Must come before `store`.
+    /// Reads both slots. This method must be called before `store`.
     ///
-    /// - Throws: when a slot that exists cannot be read (permissions, I/O error): try again, nothing is known
-    ///   yet.
+    /// - Throws: A `SystemError` if an existing slot cannot be read, for example because of permissions or an
+    ///   I/O error. The state is then unknown but not lost, so the caller should retry.
     public mutating func load() throws(SystemError) -> Loaded {
         var slots: [Slot] = []
         for path in paths { slots.append(try Self.read(path)) }
@@ -68,7 +77,8 @@ public struct TwoSlotFile: Sendable {
         }
     }
 
-    /// Why the slots that are there could not be written now, as far as asking tells; nil when they could.
+    /// The error from `access` if an existing slot file is not writable, or nil if all existing slots appear
+    /// to be writable. No write is attempted.
     public var obstacle: SystemError? {
         for path in paths where Files.exists(path) && access(path, W_OK) != 0 {
             return SystemError(call: "access", code: errno, detail: path)
@@ -76,10 +86,10 @@ public struct TwoSlotFile: Sendable {
         return nil
     }
 
-    /// Stores a new state; when it returns, the state is on the disk and the next `load` finds it.
+    /// Stores a new state. When this method returns, the state is on disk and the next `load` finds it.
     ///
-    /// When it throws, either the old or the new state is found, and only another successful `store` makes it
-    /// sure.
+    /// If this method throws, a later `load` may find either the old or the new state. Only a successful
+    /// `store` removes that uncertainty.
     public mutating func store(_ payload: [UInt8]) throws(SystemError) {
         guard let (slot, sequence) = next else {
             fatalError(
@@ -96,8 +106,9 @@ public struct TwoSlotFile: Sendable {
         next = (1 - slot, sequence + 1)
     }
 
-    /// Gives up a corrupt state, on an operator's or the protocol's explicit decision: the damaged slots are
-    /// kept as `state.a.damaged`, and the file is as empty.
+    /// Abandons a corrupt state, so that `store` can start again from an empty state. The slot files are
+    /// kept, renamed to `state.a.damaged` and `state.b.damaged`. Call this method only after an operator or
+    /// the protocol has explicitly decided to give up the state.
     public mutating func setAside() throws(SystemError) {
         for path in paths where Files.exists(path) {
             try system("rename", path) { rename(path, "\(path).damaged") }
@@ -106,8 +117,9 @@ public struct TwoSlotFile: Sendable {
         next = (0, 1)
     }
 
-    /// Writes in place: the other slot is the copy that a torn write leaves standing. A slot that is not
-    /// there yet appears whole or not at all, for there may be no other.
+    /// Writes one slot. An existing slot is overwritten in place, because the other slot survives if the
+    /// write is interrupted. A new slot is created atomically, because there may be no other slot to fall
+    /// back on.
     private func write(_ bytes: [UInt8], to path: String) throws(SystemError) {
         guard Files.exists(path) else { return try Files.replaceDurably(path, bytes, mode: 0o600) }
         let fd = try system("open", path) { open(path, O_WRONLY | O_CLOEXEC | O_NOFOLLOW) }

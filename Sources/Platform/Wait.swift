@@ -1,14 +1,16 @@
-/// A wait that ends after a time without progress, for work that grows with the data. While nobody reports
-/// progress it is a plain timeout.
+/// A polling loop whose timeout restarts whenever the awaited work makes progress. It is meant for work whose
+/// duration depends on the amount of data. If no progress is ever reported, the timeout is an ordinary fixed
+/// timeout.
 public struct Wait {
-    /// When the wait ends unless the work progresses. A query within the wait takes it as its deadline.
+    /// The time at which the wait fails unless more progress is reported. An attempt that runs a query uses
+    /// this time as the query's deadline.
     public private(set) var deadline: Deadline
     private let timeout: Duration
     private var position: AnyHashable?
 
-    /// Makes attempts, at least one, until one gives an outcome.
+    /// Calls `attempt` repeatedly, and at least once, until it returns a value.
     ///
-    /// - Returns: nil when the work has not progressed for `timeout`.
+    /// - Returns: The value from `attempt`, or nil if the work made no progress for `timeout`.
     public static func run<Outcome, Failure>(
         _ timeout: Duration, every interval: Duration, attempt: (inout Wait) throws(Failure) -> Outcome?
     ) throws(Failure) -> Outcome? {
@@ -20,10 +22,11 @@ public struct Wait {
         }
     }
 
-    /// Begins the timeout anew.
+    /// Reports that the work has made progress, which restarts the timeout.
     public mutating func progress() { deadline = .after(timeout) }
 
-    /// Any other position than the last known one is progress. Nil means that it is not known now.
+    /// Restarts the timeout if `position` differs from the last reported position. Pass nil if the current
+    /// position is unknown, which does not count as progress.
     public mutating func progress(to position: (some Hashable)?) {
         guard let new = position.map({ AnyHashable($0) }), new != self.position else { return }
         self.position = new

@@ -1,13 +1,17 @@
-/// Carries a value through threads that do not look at it: made on the loop, used on the loop.
+/// Wraps a non-Sendable value so that another thread can carry it without accessing it. The value is created
+/// and used only on the event loop's thread.
 ///
-/// `@unchecked Sendable`: `WorkerThread` and `Resolver` only hand the box from and to the loop's thread.
+/// `@unchecked Sendable`: `WorkerThread` and `BackgroundJob` only pass the wrapper from the loop's thread to
+/// another thread and back.
 struct LoopConfined<Value>: @unchecked Sendable {
     let value: Value
 }
 
-/// A serial thread for jobs that block (disk, DNS, child processes), with the results back on the loop.
+/// A thread that runs blocking jobs one at a time, such as disk I/O, DNS lookups and child processes. Each
+/// result is delivered on the event loop's thread.
 public final class WorkerThread: Sendable {
-    /// A job was refused because `capacity` others wait: the thread is stuck or the caller too eager.
+    /// The error that `submit` throws if `capacity` jobs are already queued. Either the thread is stuck, or
+    /// the caller submits jobs too fast.
     public struct Overloaded: Error, CustomStringConvertible {
         public let thread: String
         public let capacity: Int
@@ -23,7 +27,9 @@ public final class WorkerThread: Sendable {
     private let jobs: MessageQueue<@Sendable () -> Void>
     private let thread: Thread
 
-    /// - Parameter capacity: how many jobs may wait before `submit` refuses.
+    /// Starts the worker thread.
+    ///
+    /// - Parameter capacity: The number of jobs that may be queued before `submit` throws `Overloaded`.
     public init(name: String, loop: EventLoop, capacity: Int = 64) throws(SystemError) {
         let jobs = try MessageQueue<@Sendable () -> Void>(capacity: capacity)
         self.name = name
@@ -39,9 +45,11 @@ public final class WorkerThread: Sendable {
         }
     }
 
-    /// Runs `job` on the worker after all earlier ones, then `completion` with its result on the loop.
+    /// Queues `job` to run on the worker thread after all earlier jobs. Its result is passed to `completion`
+    /// on the event loop's thread.
     ///
-    /// MUST be called on the loop's thread; `completion` may therefore capture the loop's own state.
+    /// This method MUST be called on the loop's thread. `completion` may therefore capture state that belongs
+    /// to that thread.
     public func submit<Result: Sendable>(
         _ job: @escaping @Sendable () -> Result, then completion: @escaping (Result) -> Void
     ) throws(Overloaded) {
@@ -54,8 +62,8 @@ public final class WorkerThread: Sendable {
         if !accepted { throw Overloaded(thread: name, capacity: capacity) }
     }
 
-    /// The same for a job that may hang: `completion` comes once, with nil when `deadline` comes first.
-    /// The job is not ended by that.
+    /// Queues a job that may hang. `completion` is called exactly once: with the job's result, or with nil if
+    /// `deadline` passes first. The deadline does not cancel the job.
     public func submit<Result: Sendable>(
         _ job: @escaping @Sendable () -> Result, until deadline: Deadline,
         then completion: @escaping (Result?) -> Void
@@ -70,7 +78,8 @@ public final class WorkerThread: Sendable {
         loop.at(deadline) { conclude(nil) }
     }
 
-    /// Lets the waiting jobs run and ends the thread; with `join`, waits for that.
+    /// Makes the thread exit after it has run the jobs that are already queued. If `join` is true, waits
+    /// until the thread has exited.
     public func stop(join: Bool = true) {
         jobs.close()
         if join { thread.join() } else { thread.detach() }

@@ -1,5 +1,5 @@
-// The one place where Swift meets what it cannot say itself: calls that glibc hides behind _GNU_SOURCE,
-// macros, and everything that runs between fork and exec.
+// C functions for the Linux features that Swift cannot use directly: calls that glibc declares only with
+// _GNU_SOURCE, macros, and the code that runs between fork and exec.
 #pragma once
 
 #include <arpa/inet.h>
@@ -23,37 +23,43 @@
 #include <sys/un.h>
 #include <time.h>
 
-/// Like accept4 with SOCK_NONBLOCK | SOCK_CLOEXEC.
+/// Accepts a connection as a non-blocking, close-on-exec socket, by calling accept4.
 int clinux_accept(int listener, struct sockaddr *address, socklen_t *length);
-/// A close-on-exec pipe; `ends[0]` reads.
+/// Creates a close-on-exec pipe. `ends[0]` is the read end.
 int clinux_pipe(int ends[2]);
 int clinux_memory_file(void);
-/// From this size on malloc maps each block by itself, and free unmaps it. Threads share so many arenas.
+/// Configures malloc. Each block of at least `mapped_from_bytes` gets its own mmap, so that free returns the
+/// block to the kernel. All threads share at most `arenas` arenas.
 void clinux_limit_heap(int mapped_from_bytes, int arenas);
-/// Returns the free pages of all arenas to the kernel.
+/// Releases the free pages of all malloc arenas to the kernel.
 void clinux_trim_heap(void);
 int clinux_pidfd_open(pid_t pid);
 int clinux_pidfd_send_signal(int pidfd, int signal_number);
-/// Who is at the other end of a unix socket, as it was when the connection was made.
+/// Gets the PID and user ID of the process at the other end of a Unix socket, as recorded when the connection
+/// was made. Returns 0, or -1 with errno set.
 int clinux_peer_credentials(int fd, pid_t *pid, uid_t *uid);
-/// Major and minor numbers of a device, as /proc/locks prints them.
+/// These two functions return the major and minor number of a device. /proc/locks identifies devices by these
+/// numbers.
 unsigned clinux_device_major(dev_t device);
 unsigned clinux_device_minor(dev_t device);
 
-/// Whether a TCP connection has sent the same thing, or asked for room, so many times without any answer.
+/// Returns whether a TCP connection has sent at least `times` retransmissions or probes in a row without
+/// getting an answer.
 bool clinux_is_unanswered(int fd, unsigned times);
 
-/// Names the calling thread (15 bytes at most are kept).
+/// Sets the name of the calling thread. The kernel keeps at most 15 bytes of the name.
 void clinux_name_thread(const char *name);
-/// Gives the calling thread SCHED_RR at `priority`, not inherited by its children. -1 and errno when not
-/// allowed.
+/// Gives the calling thread the real-time policy SCHED_RR at `priority`. Its children do not inherit the
+/// policy. Returns -1 with errno set if the change is not allowed.
 int clinux_realtime_thread(int priority);
-/// pthread_create with every signal blocked in the new thread; returns an errno value or 0.
+/// Calls pthread_create so that the new thread starts with all signals blocked. Returns 0 on success, or an
+/// errno value.
 int clinux_start_thread(pthread_t *thread, size_t stack_bytes, void *(*body)(void *), void *argument);
-/// A number that names the calling thread while it lives.
+/// Returns the kernel's ID of the calling thread, which is unique for as long as the thread exists.
 pid_t clinux_thread_id(void);
 
-/// What to run; see `clinux_spawn`. Descriptors: -1 is /dev/null.
+/// Describes the program that `clinux_spawn` starts. A descriptor of -1 connects that standard stream to
+/// /dev/null.
 struct clinux_command {
     const char *executable;
     char *const *arguments;
@@ -64,22 +70,26 @@ struct clinux_command {
     bool detached, own_session;
 };
 
-/// The step at which a spawn failed, to be told with its errno.
+/// The result of `clinux_spawn`: either success, or the step that failed. After a failure, errno holds the
+/// cause.
 enum clinux_spawn_step {
     clinux_spawn_ok, clinux_spawn_fork, clinux_spawn_directory, clinux_spawn_descriptors,
     clinux_spawn_parent_gone, clinux_spawn_exec,
 };
 
-/// Starts `command` in a process group of its own, and with `detached` or `own_session` in a new session. It
-/// has default signal handlers, an empty mask and no descriptor above 2. Returns clinux_spawn_ok once the
-/// program really runs, else the failing step with errno set and no child left behind. `pidfd` is -1 when a
-/// detached program has ended before it could be opened. The death signal follows the forking *thread*, not
-/// the process.
+/// Starts `command` in its own process group, and also in a new session if `detached` or `own_session` is
+/// set. The program gets default signal handlers, an empty signal mask, and no descriptors above 2.
+///
+/// Returns clinux_spawn_ok after the exec has succeeded. Otherwise returns the step that failed, with errno
+/// set, and leaves no child process behind. `pidfd` is -1 if a detached program exited before its pidfd could
+/// be opened. The kernel sends `death_signal` when the calling *thread* exits, even if the process continues.
 enum clinux_spawn_step clinux_spawn(const struct clinux_command *command, pid_t *pid, int *pidfd);
 
-/// Whether something (NTP, PTP) keeps the clock on the wall right: 1 or 0, -1 when the kernel does not say.
+/// Returns 1 if a time service such as NTP or PTP keeps the system clock synchronized, and 0 if not. Returns
+/// -1 if the kernel cannot be queried.
 int clinux_is_clock_kept(void);
 
-/// waitid on a pidfd without blocking. 1: ended (`code`: exit status, or minus the signal), 0: runs,
-/// -1: errno.
+/// Reaps the child behind `pidfd` without blocking. Returns 1 if the child has exited, and sets `code` to the
+/// exit status or the negated signal number. Returns 0 if the child is still running, or -1 with errno set on
+/// an error.
 int clinux_reap(int pidfd, int *code);

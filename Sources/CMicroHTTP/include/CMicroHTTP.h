@@ -1,55 +1,67 @@
-// libmicrohttpd without its variadic functions: one call starts a server, one answers a request.
+// A small HTTP server interface on top of libmicrohttpd. It hides the library's variadic functions, which
+// Swift cannot call.
 #pragma once
 
 #include <stddef.h>
 #include <stdint.h>
 
-/// A running server: one thread of its own, on epoll.
+/// A running HTTP server, which has one thread that waits with epoll.
 struct cmicrohttp_server;
-/// One request, alive only while `answer` below runs.
+/// One HTTP request. The pointer is valid only while the `answer` callback of `cmicrohttp_settings` runs.
 struct cmicrohttp_request;
-/// A request that waits for its answer.
+/// A request that cmicrohttp_hold has suspended, so that it can be answered later.
 struct cmicrohttp_held;
 
 struct cmicrohttp_settings {
-    /// Listening socket; closed by the server when it stops (not when it fails to start).
+    /// The listening socket. The server closes the socket when it stops, but not if it fails to start.
     int listener;
-    /// Connections at a time; more wait in the kernel's queue.
+    /// The maximum number of simultaneous connections. Further connections wait in the kernel's queue.
     unsigned connections;
-    /// Of them, those from one address; more are closed at once.
+    /// The maximum number of simultaneous connections from one IP address. Further connections from that
+    /// address are closed immediately.
     unsigned connections_per_address;
-    /// Seconds without any progress after which a connection is closed.
+    /// The number of seconds without activity after which a connection is closed.
     unsigned idle_seconds;
-    /// Memory of one connection, which bounds the request's line and headers.
+    /// The memory limit for one connection, in bytes. It also limits the size of the request line and the
+    /// headers.
     size_t connection_bytes;
     size_t stack_bytes;
-    /// Called on the server's thread for each request once its headers are complete, and again after
-    /// cmicrohttp_resume; MUST call cmicrohttp_reply or cmicrohttp_hold once.
+    /// The request handler. It is called on the server's thread when a request's headers are complete, and
+    /// again after cmicrohttp_resume. Each call MUST call either cmicrohttp_reply or cmicrohttp_hold, exactly
+    /// once.
     void (*answer)(void *context, const char *method, const char *path, struct cmicrohttp_request *request);
-    /// Called once for each ticket when its request is over, however it ended.
+    /// Releases a ticket, which is the caller's pointer that was passed to cmicrohttp_hold. It is called once
+    /// when the ticket's request has ended, whether the request succeeded or not.
     void (*release)(void *ticket);
-    /// Called with a line about a connection that failed.
+    /// Receives libmicrohttpd's error messages, for example about a connection that failed.
     void (*complain)(void *context, const char *text);
     void *context;
 };
 
-/// Starts to serve; NULL with errno when the library cannot (no memory, no thread).
+/// Starts the server. Returns NULL with errno set if libmicrohttpd cannot start, for example because it
+/// cannot allocate memory or create a thread.
 struct cmicrohttp_server *cmicrohttp_start(const struct cmicrohttp_settings *settings);
-/// Accepts no more connections, and goes on answering those that it has.
+/// Stops accepting new connections. The server continues to answer requests on existing connections.
 void cmicrohttp_quiesce(struct cmicrohttp_server *server);
-/// Ends all connections and the thread, and waits for that. Everything held MUST be resumed before.
+/// Closes all connections, and waits for the server's thread to exit. All held requests MUST be resumed
+/// before this call.
 void cmicrohttp_stop(struct cmicrohttp_server *server);
-/// Calls `each` for every argument after the "?" of the address, decoded; `value` is NULL without a "=".
+/// Calls `each` with the decoded name and value of every query parameter in the request's URL. `value` is
+/// NULL for a parameter that has no "=".
 void cmicrohttp_arguments(
     struct cmicrohttp_request *request, void *context,
     void (*each)(void *context, const char *name, const char *value));
-/// What cmicrohttp_hold left with this request; NULL when it was not held.
+/// Returns the ticket that was passed to cmicrohttp_hold for this request, or NULL if the request was never
+/// held.
 void *cmicrohttp_ticket(struct cmicrohttp_request *request);
-/// Leaves the request without an answer, and without a thread, until cmicrohttp_resume; its time limits rest.
+/// Suspends the request without answering it, until cmicrohttp_resume is called. A held request occupies no
+/// thread and does not time out. `ticket` is the caller's own pointer, which cmicrohttp_ticket returns later.
 struct cmicrohttp_held *cmicrohttp_hold(struct cmicrohttp_request *request, void *ticket);
-/// Lets a request that is held go on, from any thread; MUST be called once for each.
+/// Resumes a held request, so that the `answer` callback is called again. This function may be called from
+/// any thread, and MUST be called exactly once for each held request.
 void cmicrohttp_resume(struct cmicrohttp_held *held);
-/// Answers; `body` is copied. `allow` is NULL or the text of an Allow header. A HEAD request gets no body.
+/// Sends the response to a request. `body` is copied, and is omitted for a HEAD request. `allow` is the value
+/// of the Allow header, or NULL for no such header.
 void cmicrohttp_reply(
     struct cmicrohttp_request *request, unsigned status, const char *type, const char *allow,
     const void *body, size_t length);
