@@ -1,5 +1,8 @@
 import Glibc
 
-// This file holds only the call, because a closure made here would belong to the main actor and trap on other
-// threads. `exit` would run the exit handlers of libraries such as OpenSSL, which other threads still use.
+// This file is the entry point of `matriarchd`. It holds only this call, because a closure created here would
+// belong to the main actor and would trap when run on another thread.
+//
+// The process ends with `_exit`, because `exit` would run the exit handlers of libraries such as OpenSSL
+// while other threads still use those libraries.
 _exit(Program.run(Array(CommandLine.arguments.dropFirst())))

@@ -4,9 +4,10 @@ import Platform
 import Postgres
 import Supervision
 
-/// Serves `matriarch backup create` and `matriarch backup list` on any member.
+/// Handles `matriarch backup create` and `matriarch backup list`, which may be run on any member.
 final class BackupHandler: PeerService {
-    /// Has the primary's agent read the repository now, or only its timelines; or asks how far a backup is.
+    /// A request to the primary's agent. `read` makes it reread the repositories' catalogs, and `timelines`
+    /// makes it check only which timelines they hold. `backup` requests a backup, or polls for its progress.
     enum Question: PeerText {
         case read, timelines
         case backup(BackupKeeper.Ticket)
@@ -30,12 +31,13 @@ final class BackupHandler: PeerService {
 
     private static let notConfigured = "backups are not set up: see `matriarch backup configure --help`"
     private static let pollInterval = Duration.milliseconds(250)
-    /// How long the cluster may be without a primary.
+    /// How long `backup create` waits while the cluster has no primary.
     private static let timeout = Duration.seconds(60)
     private static let answerTimeout = Duration.seconds(2)
 
     private let keepers: [BackupKeeper]
-    /// One reading answers all who asked before it began.
+    /// The `backup list` calls that wait for the next read of the repositories. One read answers all calls
+    /// that arrived before it began.
     private var listeners: [ControlCall] = []
     private var listing: BackgroundJob?
 
@@ -71,13 +73,15 @@ final class BackupHandler: PeerService {
         guard let kind = BackupCatalog.Kind(rawValue: word) else {
             return call.fail(.usage, "--type must be full, diff or incr, not '\(word)'")
         }
-        // The policy may have been committed a moment ago, on another member.
+        // Backups may have been configured a moment ago through another member, so this node waits briefly
+        // for that change before it refuses the command.
         guard node.document?.backup == nil else { return create(kind, for: call) }
         loop.after(Self.pollInterval * 2) { [self] in create(kind, for: call) }
     }
 
-    /// Before a switchover: the next timeline must not be one that a copy has archived. A repository that
-    /// does not answer delays the switchover by two seconds.
+    /// Asks the primary to check the repositories for timelines that a copy of this cluster has archived.
+    /// This is done before a switchover, so that the new timeline does not reuse such a number. A repository
+    /// that does not answer delays the switchover by two seconds.
     func lookForTimelines(_ done: @escaping () -> Void) {
         guard node.document?.backup != nil else { return done() }
         var pending: (() -> Void)? = done
@@ -87,10 +91,11 @@ final class BackupHandler: PeerService {
         }
     }
 
-    /// Called after each step of the node, so it must cost next to nothing.
+    /// Lets each repository's `BackupKeeper` react to changes in the node's state. The agent calls this after
+    /// every event that the node handles, so it must be cheap.
     func follow() { for keeper in keepers { keeper.follow() } }
 
-    /// The agent is about to exit.
+    /// Cancels all backup work, because the agent is about to exit.
     func stop() {
         for keeper in keepers { keeper.stop() }
         listing?.cancel()
@@ -98,7 +103,8 @@ final class BackupHandler: PeerService {
 
     // MARK: backup create
 
-    /// Takes a backup in each repository, also when the other has failed.
+    /// Takes a backup in each configured repository, one after the other. The second backup is taken even if
+    /// the first has failed.
     private func create(_ kind: BackupCatalog.Kind, for call: ControlCall) {
         guard node.document?.backup != nil else { return call.fail(.refused, Self.notConfigured) }
         func conclude(_ first: BackupProgress, _ second: BackupProgress?) {
@@ -120,7 +126,9 @@ final class BackupHandler: PeerService {
         }
     }
 
-    /// Sends the client the progress until the backup has ended. A new primary queues the ticket anew.
+    /// Requests a backup in one repository from the primary, and sends the client the progress until the
+    /// backup ends. After a change of primary, the same request goes to the new primary, which queues it
+    /// again.
     private func create(
         _ kind: BackupCatalog.Kind, in rank: RepositoryRank, for call: ControlCall,
         _ ended: @escaping (BackupProgress) -> Void

@@ -4,16 +4,18 @@ import Platform
 import Postgres
 import Supervision
 
-/// Takes backups, one at a time, and keeps the document's record of them, while this member is the open
-/// primary (docs/internals/backup.md).
+/// Takes the backups for one repository, one at a time, while this member is the primary and accepts writes
+/// (docs/internals/backup.md). It also reads the repository's catalog of backups and WAL, and keeps a summary
+/// of it (`BackupRecord`) in the cluster document, which is the cluster's replicated state.
 final class BackupKeeper {
-    /// An operator's request for a backup. The client polls with the same ticket until it has ended.
+    /// An operator's request for a backup. The client polls with the same ticket until the backup has ended.
     struct Ticket: Codable {
         let id: String
         let kind: BackupCatalog.Kind
-        /// A backup for it was broken off, so the one that takes that up will do.
+        /// Whether a backup has already begun for this ticket. If that backup was interrupted, the ticket
+        /// joins the running backup that resumes it, instead of queuing another.
         var isRenewed = false
-        /// Nil means the first.
+        /// The repository to back up to; nil means the first repository.
         var rank: RepositoryRank?
 
         private enum CodingKeys: String, CodingKey {
@@ -24,35 +26,37 @@ final class BackupKeeper {
         }
     }
 
+    /// The backup in progress, with the IDs of the tickets that wait for it.
     private struct Attempt {
         let due: (kind: BackupCatalog.Kind, isRepair: Bool)
         var tickets: [String]
-        /// Set when pgBackRest has succeeded. The attempt ends with the next reading of the catalog.
+        /// The backup's label; nil until pgBackRest has succeeded. The attempt ends when the catalog has been
+        /// read again after that.
         var label: String?
     }
 
-    /// All that is forgotten when this member stops being the open primary, or the policy changes.
+    /// The state that is discarded when this member stops being the primary, or the backup settings change.
     private struct PrimaryState {
         let policy: BackupPolicy
         var planner = BackupPlanner()
         var waiting: [Ticket] = []
         var attempt: Attempt?
         var catalog: BackupCatalog?
-        /// When the catalog is read next, in seconds of the boot clock; nil while it is being read.
+        /// When to read the catalog next, in seconds of the boot clock; nil while it is being read.
         var readAt: Int64? = 0
         var failedReadings = 0
-        /// Whether former primaries' WAL had been archived when the catalog was read.
+        /// Whether all WAL of earlier timelines had been archived when the catalog was last read.
         var wasPastFork = false
         var backupFailure: (kind: BackupCatalog.Kind, text: String)?
         var readingFailure: String?
         var noteFailure: String?
-        /// Why WAL is archived only to the other repository.
+        /// Why WAL can't be archived to this repository and goes only to the other one; nil if it can.
         var pushFailure: String?
-        /// When the archive is looked at for foreign timelines next.
+        /// When to check next for timelines that another cluster has archived, in boot-clock seconds.
         var lookAt: Int64 = 0
-        /// Switchovers that wait for a look which begins after they were asked for.
+        /// The callbacks of switchovers that wait for the next check of the archive's timelines.
         var awaitingLook: [() -> Void] = []
-        /// The note is not pushed again before this time.
+        /// The earliest time to retry uploading the `RepositoryNote`, in boot-clock seconds.
         var noteAt: Int64 = 0
     }
 
@@ -65,10 +69,12 @@ final class BackupKeeper {
     private let clock: ClockWatch
 
     private let rank: RepositoryRank
-    /// The two keepers take turns with their backups.
+    /// The keeper of the other repository. The two keepers take turns, so that their backups do not normally
+    /// overlap.
     weak var other: BackupKeeper?
     private var primaryState: PrimaryState?
-    /// The jobs outlive `primaryState` until their processes are gone, so that no two run at once.
+    /// The running backup job. This job and the next three are kept outside `primaryState` until their
+    /// processes have exited, so that two jobs of one kind never run at once.
     private var backup: BackgroundJob?
     private var backupProgress = Published(BackupProgress(.starting))
     private var reading: BackgroundJob?
@@ -76,7 +82,8 @@ final class BackupKeeper {
     private var noting: BackgroundJob?
     private var outcomes: [(ticket: String, progress: BackupProgress)] = []
     private var timer: TimerID?
-    /// A new one may mean new access rules for the note.
+    /// The last seen revision of the security settings. A new revision may have new access rules, which must
+    /// be saved in the repository.
     private var securityRevision: Int?
     private var isSubmitting = false
     private var isStopped = false
@@ -106,7 +113,8 @@ final class BackupKeeper {
             Log.notice("the running backup was interrupted, and will be resumed")
         }
         for job in [backup, reading, looking, noting] { job?.cancel() }
-        // A new policy may be the repair, but a new primary or agent is none.
+        // A new primary or a restarted agent inherits the recorded backup failure. Changed backup settings
+        // clear the failure, because they may have fixed its cause.
         let former = primaryState == nil ? node.document?.backups(rank)?.record : nil
         primaryState = policy.map { PrimaryState(policy: $0) }
         if let kind = former?.failedType.flatMap(BackupCatalog.Kind.init), let text = former?.failure {
@@ -121,14 +129,14 @@ final class BackupKeeper {
         follow()
     }
 
-    /// Reads the repository again, since a member has found that it differs from the record.
+    /// Rereads the catalog, because a member has found that it differs from the recorded summary.
     func readAgain() {
         guard primaryState?.readAt != nil else { return }
         primaryState?.readAt = 0
         wake(in: 0)
     }
 
-    /// Queues the ticket if it is new.
+    /// Returns the progress of the ticket's backup. A ticket that is new is queued first.
     func progress(of ticket: Ticket) -> BackupProgress {
         if let outcome = outcomes.first(where: { $0.ticket == ticket.id }) { return outcome.progress }
         guard let primaryState else { return BackupProgress(.withoutPrimary) }
@@ -193,15 +201,18 @@ final class BackupKeeper {
         return upTo.lsn.behind(own.switchLSN ?? .zero) < primaryState?.catalog?.segmentBytes ?? 1
     }
 
-    /// Proposes the record if it has changed, and returns whether the document has it already.
+    /// Submits the repository's summary to the cluster if it differs from `old`, the committed summary.
+    /// Returns whether the committed summary is up to date.
     private func record(over old: BackupRecord?) -> Bool {
         guard let primaryState, primaryState.catalog != nil || primaryState.readingFailure != nil else {
             return false
         }
         var record = primaryState.catalog?.record ?? old ?? BackupRecord()
-        // A gap on a former timeline can't be told from WAL that is still on its way.
+        // Until all WAL of earlier timelines is archived, a gap there looks like WAL that has yet to arrive.
+        // So a gap that was already recorded is kept.
         if !primaryState.wasPastFork, record.newest == old?.newest { record.gap = record.gap ?? old?.gap }
-        // The document cuts a longer text, and the two would differ for ever.
+        // The failure text is truncated below. Otherwise the cluster would truncate it, and the committed
+        // summary would never equal this one.
         let failures = [
             primaryState.pushFailure, primaryState.backupFailure?.text, primaryState.readingFailure,
             primaryState.noteFailure, clock.trouble.map { "backups wait: " + $0 },
@@ -219,17 +230,18 @@ final class BackupKeeper {
         isSubmitting = true
         node.request(.backup(.found(record, repository: primaryState.policy.repository.location))) {
             [weak self] _ in
-            // Whatever the answer, the next look compares with the document again.
+            // The answer is ignored, because `act` soon compares the summary with the committed one again.
             self?.isSubmitting = false
         }
         return false
     }
 
-    // MARK: Between two readings
+    // MARK: Timelines and the repository note
 
-    /// Has the document skip the timelines that a copy has archived since the last reading.
+    /// Checks the archive for timelines that a copy of this cluster has added since the catalog was read, and
+    /// records them so that no promotion reuses their numbers.
     ///
-    /// - Parameter done: called when that is proposed, or can't be found out.
+    /// - Parameter done: called once any new timelines are submitted to the cluster, or the check has failed.
     func lookForTimelines(_ done: @escaping () -> Void) {
         guard primaryState != nil, primaryState?.readingFailure == nil else { return done() }
         primaryState?.awaitingLook.append(done)
@@ -253,7 +265,7 @@ final class BackupKeeper {
                 for done in waiting { done() }
                 wake(in: 0)
             }
-            // The next reading reports a repository that can't be read.
+            // An error is ignored here, because the next read of the catalog reports it.
             guard job.isWanted, let document = node.document, case .success(let found) = result else {
                 return
             }
@@ -261,13 +273,18 @@ final class BackupKeeper {
             let all = Set(known + found.filter { $0 > document.maximumTimeline }).sorted()
             primaryState?.catalog?.foreignTimelines = all
             guard all != known else { return }
-            // The switchover must not overtake this record, so it does not wait for an earlier one.
+            // The new timelines must be submitted before the waiting switchover is, even if an earlier
+            // summary is still being submitted.
             isSubmitting = false
             _ = record(over: document.backups(rank)?.record)
         }
     }
 
-    /// - Parameter isSkipped: the repository gets no WAL. A note that arrives shows that it works again.
+    /// Uploads the `RepositoryNote` if it has changed. That file holds what a restore needs besides backups
+    /// and WAL, such as the access rules.
+    ///
+    /// - Parameter isSkipped: whether archiving to this repository is suspended after a failure. A successful
+    ///   upload shows that the repository works again, and resumes archiving.
     private func pushNote(of document: ClusterDocument, isSkipped: Bool) {
         if !isSkipped { primaryState?.pushFailure = nil }
         guard noting == nil, let primaryState, primaryState.catalog?.archive != nil || isSkipped,
@@ -290,7 +307,8 @@ final class BackupKeeper {
             case .success:
                 self.primaryState?.catalog?.note = note
                 guard isSkipped else { return }
-                // The gap is found, and the backup that ends it waits for no former failure.
+                // Archiving has resumed. Rereading the catalog finds the gap in the WAL, and the backup that
+                // repairs the gap must not be delayed by the backoff from earlier failures.
                 self.primaryState?.planner.forgetPause()
                 readAgain()
             case .failure(let error) where isSkipped:
@@ -341,7 +359,8 @@ final class BackupKeeper {
             (primaryState.catalog, primaryState.readingFailure, primaryState.failedReadings) = (
                 catalog, nil, 0
             )
-            // The primary is about to tell the repository of a change of version.
+            // If the repository has no archive for this Postgres version yet, the catalog is reread soon,
+            // because the primary is about to register the new version with pgBackRest.
             primaryState.readAt =
                 Self.seconds + max(catalog.archive == nil ? 2 : Self.readingInterval, 20 * took)
         case .failure(let error):
@@ -350,7 +369,7 @@ final class BackupKeeper {
                 Self.seconds
                 + min(BackupPlanner.pause(after: primaryState.failedReadings), Self.readingInterval)
             primaryState.failedReadings += 1
-            // Each has a timeout of its own.
+            // The waiting switchovers need no callback, because each has its own timeout.
             primaryState.awaitingLook = []
         }
         if let attempt = primaryState.attempt, let label = attempt.label {
@@ -410,7 +429,8 @@ final class BackupKeeper {
         }
     }
 
-    /// A backup that is dated in the future would make pgBackRest refuse all later ones.
+    /// Fails all queued backup requests, because this member's clock disagrees with the others. A backup
+    /// dated in the future would make pgBackRest refuse all later backups.
     private func refuseWaiting() {
         var progress = BackupProgress(.failed)
         progress.failure =
@@ -435,7 +455,7 @@ final class BackupKeeper {
             progress.failure = "\(error)"
             conclude(attempt.tickets, progress)
         }
-        // A reading that began earlier does not know how the backup ended.
+        // A read of the catalog that began before the backup ended would be outdated, so it is restarted.
         reading?.cancel()
         primaryState.readAt = 0
         self.primaryState = primaryState

@@ -5,18 +5,20 @@ import Platform
 import Postgres
 import Supervision
 
-/// `matriarch backup configure`. All data members try a repository before the leader is asked for it.
+/// Handles `matriarch backup configure`. The data members test a repository before the change is submitted to
+/// the Raft leader.
 final class RepositoryHandler {
-    /// How long a change may take from the first request to the leader until this node has it committed.
+    /// How long to wait from the first submission of a change until this node sees the change committed.
     private static let commitTimeout = Duration.seconds(15)
 
-    /// One call of the command, on its way.
+    /// The state of one `backup configure` command while it is being tested and committed.
     private struct Change {
         let call: ControlCall
         let present: BackupPolicy?
         let wanted: BackupPolicy?
         var rank = RepositoryRank.first
-        /// The policy of the repository that is not changed.
+        /// The backup settings of the repository that this command does not change; nil if there is no other
+        /// repository.
         var other: BackupPolicy?
         var lines: [String] = []
         /// The members whose Postgres runs with `archive_mode` off.
@@ -70,7 +72,9 @@ final class RepositoryHandler {
         commit(change) { change.end("The backup schedule was changed") }
     }
 
-    /// - Parameter payload: `off`, or a `RepositoryChange`.
+    /// Handles `--second-repository`, which adds, changes or removes the second repository.
+    ///
+    /// - Parameter payload: the word `off`, or a `RepositoryChange` as JSON.
     private func takeSecond(_ call: ControlCall, _ payload: String, _ document: ClusterDocument) {
         let present = document.backups(.second)?.policy
         guard let asked = JSON.read(RepositoryChange.self, from: payload.utf8) else {
@@ -116,7 +120,7 @@ final class RepositoryHandler {
         commit(change) { change.end("Backups and WAL archiving are off; the files in \(location) are kept") }
     }
 
-    // MARK: trying
+    // MARK: Testing the repository
 
     private func look(_ change: Change, _ trial: RepositoryTrial) {
         guard let primary = node.openPrimary else {
@@ -198,7 +202,8 @@ final class RepositoryHandler {
 
     // MARK: changing
 
-    /// Asks the leader until this node's committed document has the policy. A new leader may have lost it.
+    /// Submits the change repeatedly until this node sees the new backup settings committed. One submission
+    /// is not enough, because a change of Raft leader can discard an uncommitted change.
     private func commit(_ change: Change, until end: Deadline? = nil, _ done: @escaping () -> Void) {
         let end = end ?? Deadline.after(Self.commitTimeout)
         let committed = node.document?.backups(change.rank)?.policy

@@ -3,17 +3,19 @@ import Consensus
 import Control
 import Platform
 
-/// Runs the steps of a `RepositoryTrial` on this member and on others.
+/// Runs the steps of a test of a backup repository (`RepositoryTrial`) on this member and on other members.
 final class RepositoryTrials {
+    /// The members' results for one step of the test.
     struct Results {
-        /// By member, sorted. The outcome is nil where no answer came.
+        /// Each member's result, sorted by member name. `outcome` is nil if the member did not answer.
         let outcomes: [(member: String, outcome: RepositoryTrial.Outcome?)]
 
         func members(_ fits: (RepositoryTrial.Outcome) -> Bool) -> [String] {
             outcomes.filter { $0.outcome.map(fits) == true }.map(\.member)
         }
 
-        /// The first failure, with all the members that have it.
+        /// The exit code and message for the first failure, naming all members that had the same failure. A
+        /// missing answer counts as a temporary failure. The value is nil if all members succeeded.
         var refusal: (code: ExitCode, reason: String)? {
             if let failure = outcomes.lazy.compactMap(\.outcome?.failure).first {
                 return (

@@ -4,15 +4,18 @@ import Platform
 import Postgres
 import Supervision
 
-/// Prepares a restore: has the primary archive its newest WAL, and says where the repository is. The command
-/// does the rest in its own process.
+/// Prepares a restore: asks the primary to archive its newest WAL, and tells the `matriarch restore` command
+/// where the repository is. The command performs the restore in its own process.
 final class RestoreHandler: PeerService {
-    /// Each takes a thread and a connection on the primary.
+    /// The maximum number of restores that the primary prepares concurrently. Each uses a thread and a
+    /// Postgres connection.
     private static let mostAtOnce = 4
-    /// How long a new primary has to archive what former primaries did not.
+    /// How long to wait for a new primary to archive the WAL that earlier primaries left unarchived.
     private static let catchingUp = Duration.seconds(15)
     private static let pollInterval = Duration.milliseconds(200)
 
+    /// The primary's reply: the current WAL position as a restore target, or the reason why it can't provide
+    /// one.
     struct Answer: Codable {
         var mark: RestoreMark?
         var refusal: String?
@@ -39,7 +42,8 @@ final class RestoreHandler: PeerService {
 
     static let noBackups = "the cluster has no backups: set them up with matriarch backup configure"
 
-    /// The repository of `--from`; nil when the call is refused.
+    /// Returns the repository that `--from` selects, or `usual` if the flag is absent. If the flag's value
+    /// can't be used, fails the call and returns nil.
     func rank(for call: ControlCall, otherwise usual: RepositoryRank) -> RepositoryRank? {
         guard let word = call.arguments[.from] else { return usual }
         guard let rank = RepositoryRank(rawValue: word) else {
@@ -51,7 +55,10 @@ final class RestoreHandler: PeerService {
         return nil
     }
 
-    /// - Parameter done: gets nil when the cluster has no such repository.
+    /// Asks the primary to archive its newest WAL, and collects what a restore from the repository `rank`
+    /// needs.
+    ///
+    /// - Parameter done: receives the result, or nil if that repository is not configured.
     func prepare(_ rank: RepositoryRank, _ done: @escaping (RestoreSource?) -> Void) {
         guard node.document?.backup != nil else { return done(nil) }
         askPrimary { [node] answer in
@@ -69,7 +76,8 @@ final class RestoreHandler: PeerService {
         guard let primary = node.openPrimary else {
             return done(Answer(refusal: "the cluster has no primary that accepts writes"))
         }
-        // A primary that is lost is not waited for as long as one that archives.
+        // A quick request first tests whether the primary's agent answers at all. Otherwise a failed primary
+        // would cost the long timeout that archiving needs.
         peers.ask(primary, PeerRequests.clock, "", within: .seconds(3)) { [peers] clock in
             let silence = Answer(refusal: "the agent of the primary, \(primary), does not answer")
             if clock == nil { return done(silence) }
@@ -99,7 +107,9 @@ final class RestoreHandler: PeerService {
         }
     }
 
-    /// Postgres' archiver sees only to this primary's own WAL. What is missing in the end shows as a gap.
+    /// Calls `done` once the WAL of earlier timelines is archived up to this primary's promotion, or at the
+    /// deadline. The wait is needed because Postgres' archiver handles only this primary's own WAL. WAL that
+    /// is still missing at the deadline shows up as a gap in the archive.
     private func awaitFormerWAL(until deadline: Deadline, _ done: @escaping () -> Void) {
         let timeline = node.document?.primary?.timeline
         guard let fork = node.document?.lineages.last(where: { $0.timeline == timeline })?.switchLSN,

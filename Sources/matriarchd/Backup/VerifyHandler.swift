@@ -4,15 +4,18 @@ import Control
 import Platform
 import Supervision
 
-/// `backup verify`, and the scheduled restore test: finds a member that makes the test, and follows it. Also
-/// makes the tests that this member is asked for, one at a time.
+/// Handles `matriarch backup verify` and scheduled restore tests: selects a member to run the test, and polls
+/// its progress. This class also runs the restore tests that are requested from this member, one at a time.
 final class VerifyHandler: PeerService {
     private static let pollInterval = Duration.milliseconds(500)
-    /// A member that leaves so many questions in a row unanswered is lost, and the next one is asked.
+    /// The number of consecutive unanswered polls after which a member is given up and the next member is
+    /// asked.
     private static let mostSilences = 8
-    /// The rest after a scheduled test, during which its result reaches the document.
+    /// The longest pause after a scheduled test. The pause gives the cluster time to commit the result, so
+    /// that the test is not started again.
     private static let rest = Duration.seconds(60)
 
+    /// A random identifier for one request for a restore test. Its prefix says which repository to test.
     struct Ticket: PeerText {
         private static let secondMark = "second "
         let text: String
@@ -27,10 +30,10 @@ final class VerifyHandler: PeerService {
 
     private let restorer: RestoreHandler
     private let clock: ClockWatch
-    /// The running test, or the last one.
+    /// The running restore test, or the last one that finished; nil before the first test.
     private var job: VerifyJob?
     private var isCleaning = false
-    /// No scheduled test begins before this time.
+    /// The earliest time at which the next scheduled test may begin.
     private var restsUntil = Deadline.zero
 
     init(
@@ -65,7 +68,8 @@ final class VerifyHandler: PeerService {
         }
     }
 
-    /// Called after each step of the node, so it must cost next to nothing.
+    /// Cancels a running test that has become outdated, and on the primary starts a scheduled test that is
+    /// due. The agent calls this after every event that the node handles, so it must be cheap.
     func follow() {
         if let job, job.isRunning { job.callOffIfOutdated() }
         guard let document = node.document, document.backup != nil, restsUntil.isPast,
@@ -84,7 +88,8 @@ final class VerifyHandler: PeerService {
                 failure: refusal)
             node.request(.backup(.verified(result, repository: policy.repository.location))) { _ in }
         }
-        // Not within the node's step.
+        // The test starts in a later turn of the event loop, so that it does not run inside the node's event
+        // handling.
         loop.after(.zero) { [self] in test(rank, on: candidates(), tell: { _ in }, done) }
     }
 
@@ -94,13 +99,14 @@ final class VerifyHandler: PeerService {
         return now >= due
     }
 
-    /// The agent is about to exit. The test's processes end with it, and the next agent removes the files.
+    /// Cancels the running test, because the agent is about to exit. The test's processes end with the agent,
+    /// and the next agent removes the test's files.
     func stop() { job?.callOff() }
 
     // MARK: finding a member
 
-    /// The standbys that work, or else the primary. A new leader finds them in the same order, and so joins a
-    /// test that is under way.
+    /// Returns the members that may run the test: the running standbys, or the primary if there are none. A
+    /// new primary lists them in the same order, and so joins a test that is already running.
     private func candidates() -> [MemberID] {
         let members = node.status().members.filter { $0.reachable && $0.state == .started }
         let standbys = members.filter { $0.role == .replica }
@@ -109,9 +115,9 @@ final class VerifyHandler: PeerService {
         }
     }
 
-    /// Asks one member after the other, until one has made the test.
+    /// Asks the members in turn until one of them has run the restore test.
     ///
-    /// - Parameter done: gets the result, or the refusals of all members as one.
+    /// - Parameter done: receives the test's result, or one refusal that combines the reasons of all members.
     private func test(
         _ rank: RepositoryRank, on members: [MemberID], after refusals: [VerifyNews] = [],
         tell: @escaping (VerifyNews) -> Void,
@@ -142,16 +148,18 @@ final class VerifyHandler: PeerService {
 
     // MARK: this member's tests
 
-    /// A new ticket begins a test, or joins the one that runs.
+    /// Returns the progress of the ticket's restore test on this member. An unknown ticket starts a test, or
+    /// joins the test that is running.
     private func work(on ticket: String, _ rank: RepositoryRank) -> VerifyNews {
         if isCleaning { return VerifyNews(member: node.me.name) }
         if let job, job.isRunning || job.tickets.contains(ticket) {
-            // The test of the other repository ends first.
+            // A test of the other repository is running, so this request waits for it to finish.
             guard job.rank == rank else { return VerifyNews(member: node.me.name) }
             job.tickets.insert(ticket)
             return job.news
         }
-        // The date of the result decides when the next test is due.
+        // A member whose clock disagrees with the others refuses the test, because the result's timestamp
+        // determines when the next test is due.
         if case .disputed = clock.verdict { return VerifyNews(member: node.me.name, refusal: clock.trouble) }
         let new = VerifyJob(rank, node: node, loop: loop)
         (new.tickets, job) = ([ticket], new)

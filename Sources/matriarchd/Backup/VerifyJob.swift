@@ -3,7 +3,8 @@ import Consensus
 import Platform
 import Supervision
 
-/// One restore test on this member, from the primary's mark to the result in the document.
+/// One restore test on this member. The job restores the backup up to a WAL position that the primary has
+/// provided, and records the result in the cluster's replicated state.
 final class VerifyJob {
     private let node: any NodeView
     private let loop: EventLoop
@@ -13,7 +14,7 @@ final class VerifyJob {
     private let repository: String?
     private let wasPrimary: Bool
     private var outcome: VerifyNews?
-    /// The tickets of the requests for this test.
+    /// The identifiers of the requests that poll for this test's result.
     var tickets: Set<String> = []
 
     init(_ rank: RepositoryRank, node: any NodeView, loop: EventLoop) {
@@ -46,7 +47,8 @@ final class VerifyJob {
         }
     }
 
-    /// A member that is promoted needs its disk and its cores for clients.
+    /// Cancels the test if the repository has changed, or if this member has been promoted. A new primary
+    /// needs its disk and CPUs for its clients.
     func callOffIfOutdated() {
         let isPromoted = !wasPrimary && node.document?.primaryMember == node.me
         if isPromoted || node.document?.backups(rank)?.policy.repository.location != repository { callOff() }
@@ -54,7 +56,8 @@ final class VerifyJob {
 
     func callOff() { job.cancel() }
 
-    /// The test has ended for those who ask once the document has its result, or can't be given it.
+    /// Submits the test's result to the cluster, with retries. Callers see the test as finished only once the
+    /// result has been accepted, or submitting it has finally failed.
     private func record(_ news: VerifyNews, triesLeft: Int) {
         guard let result = news.result, let repository else { return outcome = news }
         node.request(.backup(.verified(result, repository: repository))) { [self] answer in

@@ -5,15 +5,17 @@ import Platform
 import Postgres
 import Supervision
 
-/// `matriarch access`. All members try new rules before the leader is asked for them.
+/// Handles the `matriarch access` commands, which show and change the cluster's access rules (pg_hba.conf).
+/// The reachable data members test new rules before the change is submitted to the Raft leader.
 final class AccessHandler: PeerService {
-    /// The time for a member's trial. Its peers wait a second longer.
+    /// How long a member may take to test new rules. The agent that asks waits one second longer.
     private static let trialTimeout = Duration.seconds(12)
     private static let questionTimeout = Duration.seconds(4)
 
     private typealias Trials = [(member: String, trial: AccessTrial)]
 
-    /// Any user may ask a question.
+    /// The limits on concurrent background jobs. Read-only queries have their own limit, because any local
+    /// user may request them.
     private let limits = (questions: BackgroundJob.Limit(8), trials: BackgroundJob.Limit(8))
 
     override init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
@@ -32,7 +34,7 @@ final class AccessHandler: PeerService {
         handler(call)
     }
 
-    // MARK: telling
+    // MARK: Showing the rules
 
     private func show(_ call: ControlCall) {
         let showsSecrets = call.asker.mayDoAll
@@ -90,7 +92,8 @@ final class AccessHandler: PeerService {
         call.conclude(CommandAnswer(verdict: .accepted, content: [line]))
     }
 
-    /// The command line sends the content of the files in place of the operand.
+    /// Handles `matriarch access set`. The `file` argument holds no path: the command-line tool reads the
+    /// files, and sends their content as a JSON `AccessProposal`.
     private func set(_ call: ControlCall) {
         guard let proposal: AccessProposal = JSON.read(from: (call.arguments[.file] ?? "").utf8) else {
             return call.fail(
@@ -100,7 +103,8 @@ final class AccessHandler: PeerService {
         }
         let wanted: AccessPolicy
         do { wanted = try proposal.policy(after: policy) } catch { return call.fail(.refused, "\(error)") }
-        // Such a member would refuse all clients, and one that is away can't say so.
+        // A member with a release before 0.4 would refuse all clients if the rules had host names. The
+        // versions are checked here, because an unreachable member can't reject the rules in the test.
         if wanted.namesHosts, let refusal = node.status().refusal(of: "host names in rules", before: "0.4") {
             return call.fail(.refused, refusal)
         }
@@ -120,7 +124,8 @@ final class AccessHandler: PeerService {
         }
     }
 
-    /// A refusal, or else the warnings.
+    /// Combines the members' test results into one answer. The answer is a refusal if any member rejected the
+    /// rules, or if none could test them. Otherwise it accepts the rules and lists the warnings.
     private static func outcome(of trials: Trials, _ proposal: AccessProposal) -> CommandAnswer {
         for (member, trial) in trials {
             guard let refusal = trial.refusal else { continue }
@@ -138,9 +143,10 @@ final class AccessHandler: PeerService {
         return CommandAnswer(verdict: .accepted, content: lines.map(AnswerLine.warning))
     }
 
-    // MARK: trying
+    // MARK: Testing new rules
 
-    /// Has each data member try the rules. One that does not answer gets an obstacle.
+    /// Asks each reachable data member to test the rules. For a member that does not answer, the result has
+    /// an `obstacle` that says so.
     private func testEverywhere(_ policy: AccessPolicy, _ done: @escaping (Trials) -> Void) {
         let (me, holders, reachable) = (node.me, node.dataMembers, node.status().members.filter(\.reachable))
         let asked = holders.filter { member in member == me || reachable.contains { $0.name == member.name } }

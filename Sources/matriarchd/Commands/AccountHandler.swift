@@ -3,10 +3,13 @@ import Control
 import Platform
 import Postgres
 
-/// `account request`: passes each step of a command on roles or databases, or of a relayed session, to the
-/// member that does the work, and answers the steps that other members pass on.
+/// Handles the control request `account request`. The command-line tool sends it for each step of a command
+/// on roles or databases, and of a session that the agents relay for `matriarch connect`.
+///
+/// This class forwards each step to the member that does the work, and handles the steps that other members
+/// forward to this one.
 final class AccountHandler {
-    /// How long a member has for one step.
+    /// How long to wait for a member's answer to one step.
     private static let timeout = AccountJobs.longestWait + .seconds(3)
 
     private let node: any NodeView
@@ -28,6 +31,7 @@ final class AccountHandler {
         }
     }
 
+    /// One forwarded request: a step of a relayed session, or of a command on roles or databases.
     enum Step: PeerText {
         case relay(RelayStep)
         case account(AccountStep)
@@ -38,7 +42,7 @@ final class AccountHandler {
             self = relay ?? JSON.read(AccountStep.self, from: text.utf8).map(Self.account) ?? .unknown
         }
 
-        /// Nil stands for the open primary.
+        /// The name of the member that must handle the step; nil for the current primary.
         var member: String? {
             switch self {
             case .relay(let step): step.member

@@ -4,26 +4,31 @@ import Platform
 import Postgres
 import Supervision
 
-/// Carries out requests on roles and databases, each on a short-lived thread and at most once per ticket.
+/// Executes requests that manage Postgres roles and databases, each on a short-lived thread. A client first
+/// gets a ticket, and then polls with it. Each ticket's request is executed at most once.
 ///
-/// Tickets are random and live only in memory, so one from before a restart of the agent starts nothing.
+/// Tickets are random and are kept only in memory. So a ticket from before a restart of the agent is unknown,
+/// and can't execute its request again.
 final class AccountJobs {
-    /// How long a step waits for the outcome before it is answered with `running`.
+    /// How long a poll waits for the result before it is answered with `running`.
     static let longestWait = Duration.seconds(1)
-    /// Each takes a thread and one or two connections.
+    /// The maximum number of requests that run concurrently. Each uses a thread and one or two Postgres
+    /// connections.
     private static let mostAtOnce = 8
     private static let mostTickets = 128
-    /// A ticket that nobody asks about for this long is forgotten, with its outcome.
+    /// How long a ticket and its result are kept after the client's last poll.
     private static let keepFor = Duration.seconds(60)
-    /// In Base64 and escaped twice, this fits into a frame between agents.
+    /// The maximum number of bytes of a result in one answer. A part of this size still fits into a frame
+    /// between agents after it has been encoded in Base64 and JSON-escaped twice.
     private static let partBytes = 32 << 10
 
+    /// The state of the request that belongs to one ticket.
     private final class Job {
         enum State { case unused, running, declined(String), finished(Data) }
 
         var state = State.unused
         var askedAt = BootClock.now()
-        /// Answers the step that waits for the outcome.
+        /// A callback that answers the poll that is waiting for the result; nil if no poll is waiting.
         var wake: (() -> Void)?
         var isRunning: Bool { if case .running = state { true } else { false } }
 
@@ -91,7 +96,7 @@ final class AccountJobs {
 
     // MARK: the work
 
-    /// Why this node may not do it now; nil when it may.
+    /// Returns the reason why this node may not execute the request now, or nil if it may.
     private func obstacle(to request: AccountRequest) -> String? {
         let me = node.me
         if request.action == .endSessions || node.openPrimary == me { return nil }
@@ -112,11 +117,14 @@ final class AccountJobs {
         job.state = .running
         onThread(of: job, { accounts.connect() }) { [weak self] error in
             guard let self else { return }
-            // The session belongs to the Postgres that is open now. The guard ends it when it fences.
+            // After connecting, this node checks again that it is the primary, so that the session is known
+            // to be on a Postgres that accepts writes. If that primary loses its lease later, the guard (the
+            // parent process of Postgres) kills the session too.
             if let reason = error.map({ "\(me): \($0)" }) ?? obstacle(to: request) {
                 return job.end(as: .declined(reason))
             }
-            // An outcome that can't be encoded is empty, which the command line reports as unreadable.
+            // If the result can't be encoded, empty data is sent, which the command-line tool reports as
+            // unreadable.
             onThread(of: job, { Data((try? JSON.bytes(of: accounts.perform(request))) ?? []) }) {
                 job.end(as: .finished($0))
             }

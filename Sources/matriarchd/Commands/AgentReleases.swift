@@ -1,8 +1,10 @@
 import Config
 import Supervision
 
+/// Checks that all members run a Matriarch release that supports a feature.
 extension StatusReport {
-    /// The refusal of a feature while a member runs an earlier release than the one that brought it.
+    /// Returns an error message if some member runs an older Matriarch version than `release`, which
+    /// introduced `feature`. Returns nil otherwise.
     func refusal(of feature: String, before release: String) -> String? {
         let numbers = { (version: String) in version.split(separator: ".").compactMap { Int($0) } }
         let old = members.first {

@@ -3,10 +3,11 @@ import Control
 import Issuing
 import Supervision
 
-/// `matriarch certificate authority`.
+/// Handles `matriarch certificate authority`, which prints the certificate of the cluster's built-in CA.
 final class CertificateHandler {
     private let node: any NodeView
-    /// Any local user may ask, so the control thread signs once for each key.
+    /// The cached CA certificate, with the key that it was made from. Any local user may run the command, so
+    /// the cache keeps repeated requests from making the control thread sign again and again.
     private var made: (key: String, certificate: String)?
 
     init(node: any NodeView) { self.node = node }

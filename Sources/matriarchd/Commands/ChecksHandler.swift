@@ -4,19 +4,22 @@ import Control
 import Platform
 import Supervision
 
-/// `matriarch checks`: collects every check from the members themselves.
+/// Handles `matriarch checks`: asks each member for the results of its health and readiness checks.
 final class ChecksHandler: PeerService {
-    /// What a member does before it answers. The raw value travels in the question.
+    /// How much testing a member does before it answers. With `known`, the member only returns its latest
+    /// results. The raw value is sent in the request.
     private enum Depth: String {
         case known = "known"
-        /// One usual round of the readiness probe, for `status --check`.
+        /// The member first runs its readiness probe once, in the normal mode. `matriarch status --check`
+        /// uses this.
         case round = "round"
         case thorough = "thorough"
     }
 
-    /// Until then a member that seems unreachable may only not have reported to this agent yet.
+    /// The end of a grace period after the agent's start. Until then, a member may appear unreachable only
+    /// because this agent has not heard from it yet, so the command waits.
     private let startupEnd = Deadline.after(.seconds(2))
-    /// Nil on a witness.
+    /// The controller of the readiness probe; nil on a node that runs no Postgres.
     var watch: ReadinessWatch?
     var settings: SettingsCheck?
 
@@ -42,13 +45,13 @@ final class ChecksHandler: PeerService {
         collect(from: members, depth) { call.reply($0) }
     }
 
-    /// What a new round finds on all members, for `doctor`.
+    /// Asks all members to run their checks again, and collects the results for `matriarch doctor`.
     func tryAll(_ done: @escaping ([MemberCheck]) -> Void) {
         collect(from: node.status().members, .round, done)
     }
 
-    /// Release 0.4 takes each readiness check that does not pass for a failure, so between agents those that
-    /// are not proven have another group.
+    /// Moves the checks that could not be completed into `group`. Between agents they are sent in a separate
+    /// group, because release 0.4 treats every readiness check that has not passed as a failure.
     private static func regrouped(_ checks: [MemberCheck], as group: String) -> [MemberCheck] {
         checks.map { check in
             var check = check
@@ -89,7 +92,9 @@ final class ChecksHandler: PeerService {
         }
     }
 
-    /// What the status says of a member that has given no list.
+    /// Returns substitute results for a member that has sent no checks. For an unreachable member, these are
+    /// the faults that the cluster status lists. For a reachable member, the result says that its agent did
+    /// not answer.
     private static func unasked(_ member: StatusReport.Line) -> [MemberCheck] {
         guard member.reachable else { return member.notReady.map { MemberCheck(node: member.name, $0) } }
         let fault = ReadinessFault(

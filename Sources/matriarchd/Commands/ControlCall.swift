@@ -1,17 +1,17 @@
 import Control
 import Supervision
 
-/// One request on the control socket, with the way back to its client.
+/// One request on the agent's control socket, with methods that send the reply to its client.
 struct ControlCall {
     let command: CommandID
     let arguments: Arguments
     let asker: ControlCredentials
-    /// Hands a command to the node.
+    /// The function that submits a command to the node's state machine.
     let request: NodeRequest
     let id: ControlRequestID
     weak var server: ControlServer?
 
-    /// Sends a line or a value ahead of the end.
+    /// Sends the client a line of text, without ending the request.
     func tell(_ line: String) { server?.send(id, line: line) }
 
     @discardableResult
@@ -24,14 +24,14 @@ struct ControlCall {
         return true
     }
 
-    /// Ends the request with a value.
+    /// Sends the client `value` as JSON, and ends the request successfully.
     func reply(_ value: some Encodable) { if send(value) { finish() } }
 
     func finish() { server?.finish(id, .done) }
 
     func fail(_ code: ExitCode, _ reason: String?) { server?.finish(id, code, reason: reason) }
 
-    /// Hands a command to the node and ends the request with the node's answer.
+    /// Submits a command to the node's state machine, and ends the request with the answer.
     func submit(_ command: Command) { request(command, conclude) }
 
     func conclude(_ answer: CommandAnswer) {

@@ -5,9 +5,10 @@ import HTTP
 import Platform
 import Supervision
 
-/// Answers the requests of the control socket. It reads the node's view, and submits changes to the node.
+/// Handles the requests that the `matriarch` command sends to the agent's control socket. It reads the node's
+/// state through `NodeView`, and submits changes to the node as commands.
 final class ControlHandler: ControlServerDelegate {
-    /// The most clients that may follow the events at once.
+    /// The maximum number of clients that may run `matriarch events --follow` at the same time.
     private static let followerLimit = 16
 
     private let node: any NodeView
@@ -16,12 +17,12 @@ final class ControlHandler: ControlServerDelegate {
     private let helpers: Helpers
     private let ownUser = OwnUser.name
     private var server: ControlServer?
-    /// How often the other members are asked for events while a client follows.
+    /// The interval at which the other members are polled for new events while a client follows the events.
     private static let followEvery = Duration.seconds(1)
 
     private var followers: [ControlRequestID: EventFollower] = [:]
     private var isAsking = false
-    /// The clients that wait for a switchover to begin.
+    /// The requests whose clients are waiting for a switchover to begin.
     private var switching: Set<ControlRequestID> = []
 
     init(node: any NodeView, loop: EventLoop, journal: EventJournal, helpers: Helpers) {
@@ -38,7 +39,8 @@ final class ControlHandler: ControlServerDelegate {
 
     func stop() { server?.stop() }
 
-    /// The commands that would wait for a primary before they reach the leader.
+    /// The commands that wait for a primary before they are submitted to the Raft leader. A standby cluster
+    /// has no primary, so it refuses these commands here.
     private static let needingPrimary: Set<CommandID> = [
         .failover, .regionMove, .accountRequest, .passwordRotate, .backupConfigure,
     ]
@@ -122,7 +124,9 @@ final class ControlHandler: ControlServerDelegate {
         } catch { call.fail(.usage, "--source \(error)") }
     }
 
-    /// The command line begins with a dry run, and waits for an agent that is about to exit.
+    /// Handles `matriarch release`. The command-line tool begins with a dry run. If the cluster is already
+    /// released, this agent is about to exit, so the dry run is answered with `unreachable`, which makes the
+    /// tool wait for the exit.
     private func release(_ call: ControlCall) {
         let isDryRun = call.arguments[.dryRun] != nil
         call.request(.release(dryRun: isDryRun)) {
@@ -165,7 +169,8 @@ final class ControlHandler: ControlServerDelegate {
         call.reply(lines)
     }
 
-    /// Answers from this node's own view. Nothing is submitted, so nothing reaches the leader.
+    /// Answers the dry run of `member remove` or `member demote-voter` from this node's own state. Nothing is
+    /// submitted to the Raft leader.
     private func preview(_ call: ControlCall, of command: String?) {
         let previews: [CommandID: (MemberID) -> MemberPreview] = [
             .memberRemove: node.previewRemoval, .memberDemoteVoter: node.previewDemotion,
@@ -176,8 +181,8 @@ final class ControlHandler: ControlServerDelegate {
         call.reply(preview(member(in: call.arguments)))
     }
 
-    /// Why `events --node` can show nothing for this name; nil for a member, a former member, and any node
-    /// that has events.
+    /// Returns an error message if `events --node` names an unknown node. Returns nil for a member, a former
+    /// member, or any node that appears in `events`.
     private func refusal(toEventsOf name: String?, among events: [LoggedEvent]) -> String? {
         guard let name, let document = node.document, name != node.configuration.nodeName else { return nil }
         let members = document.members.map(\.id.name)
@@ -199,7 +204,7 @@ final class ControlHandler: ControlServerDelegate {
             guard let self else { return }
             if let refusal = refusal(toEventsOf: member, among: events) {
                 guard follow else { return call.fail(.refused, refusal) }
-                // A node that is about to join may be followed.
+                // With --follow an unknown name is only a warning, because that node may be about to join.
                 call.tell("warning: " + refusal)
             }
             if let member, node.document?.removed.contains(where: { $0.id.name == member }) == true,
@@ -230,8 +235,8 @@ final class ControlHandler: ControlServerDelegate {
         }
     }
 
-    /// The members whose history was cut off at the limit of an answer, each with the time of its oldest
-    /// event.
+    /// Returns the members that have sent the maximum number of events, and so may have older ones. Each
+    /// member comes with the time of the oldest event that it sent.
     static func cut(_ events: [LoggedEvent], asking own: String) -> [(name: String, oldest: String)] {
         let told = Dictionary(grouping: events, by: \.node).filter { name, events in
             events.count >= (name == own ? EventJournal.memoryLimit : PeerQuestions.eventLimit)
@@ -240,7 +245,7 @@ final class ControlHandler: ControlServerDelegate {
             .sorted { $0.name < $1.name }
     }
 
-    /// Turns the value of `--since` into a prefix of an ISO 8601 time; nil when it is invalid.
+    /// Converts the value of `--since` to a prefix of an ISO 8601 time. Returns nil if the value is invalid.
     private static func beginning(_ sinceText: String) -> String? {
         if sinceText == "0" { return "" }
         if let length = Quantity.parsed(sinceText) {
@@ -252,12 +257,13 @@ final class ControlHandler: ControlServerDelegate {
         return sinceText.replacing(" ", with: "T").replacing("Z", with: "")
     }
 
-    /// Sends an event of this node to the followers as it happens.
+    /// Sends a new event of this node to the clients of `matriarch events --follow`.
     private func tellFollowers(_ event: LoggedEvent) {
         for id in Array(followers.keys) where followers[id]?.isNews(event) == true { send(event, to: id) }
     }
 
-    /// Polls the other members for events as long as a client follows.
+    /// Polls the other members for new events for as long as any client of `matriarch events --follow` is
+    /// connected.
     private func askAgain() {
         guard !isAsking, !followers.isEmpty else { return }
         isAsking = true
@@ -281,7 +287,8 @@ final class ControlHandler: ControlServerDelegate {
         }
     }
 
-    /// Says at intervals what the member does, which may take hours.
+    /// Restarts Postgres on `member`. A restart may take hours, so every 10 s the client is told what the
+    /// member is doing.
     private func restart(_ call: ControlCall, _ member: MemberID) {
         var isAnswered = false
         func remind() {
@@ -327,7 +334,8 @@ final class ControlHandler: ControlServerDelegate {
     }
 
     private func forceFailover(_ call: ControlCall) {
-        // `Conversation.permissionProbe` relies on this refusal, which never reaches the node.
+        // The command-line tool sends this combination of flags on purpose, to test the caller's permission
+        // (`Conversation.permissionProbe`). So the request must be refused here, without reaching the node.
         if let region = call.arguments[.region] {
             return call.fail(
                 .refused,
@@ -343,10 +351,12 @@ final class ControlHandler: ControlServerDelegate {
         call.submit(.forceQuorum(region: call.arguments[.region], missing: missing, consent(call)))
     }
 
-    /// The operator's consent to a loss; nil for a dry run.
+    /// Returns a record of who accepted the possible data loss of a forced command, and when. Returns nil for
+    /// a dry run.
     private func consent(_ call: ControlCall) -> Consent? {
         guard call.arguments[.dryRun] == nil else { return nil }
-        // Only root and the agent's own user get this far.
+        // The caller is root or the agent's own user, because the control server rejects forced commands from
+        // anybody else.
         let account = call.asker.uid == 0 ? "root" : ownUser
         return Consent(by: "\(account) on \(node.configuration.nodeName)", at: WallClock.now().seconds)
     }
@@ -371,7 +381,7 @@ final class ControlHandler: ControlServerDelegate {
         } catch { call.fail(.usage, error.description) }
     }
 
-    /// The member that a command names; this node when it names none.
+    /// Returns the member that the command's arguments name, or this node if they name none.
     private func member(in arguments: Arguments) -> MemberID {
         MemberID(arguments[.node] ?? node.configuration.nodeName)
     }

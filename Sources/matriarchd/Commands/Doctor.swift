@@ -6,19 +6,21 @@ import Platform
 import Postgres
 import Supervision
 
-/// Examines this node, and asks the others to do the same, for `matriarch doctor`.
+/// Implements `matriarch doctor`: runs diagnostic checks on this node, and asks the other members to run
+/// theirs.
 final class Doctor {
-    /// The time for the queries to Postgres.
+    /// The total time allowed for the queries to Postgres.
     private static let budget = Duration.seconds(3)
-    /// The time for the scan of the data directory.
+    /// The time allowed for scanning the data directory.
     private static let fileBudget = Duration.milliseconds(1500)
-    /// The time for all checks of one node. Its peers wait a second longer.
+    /// The time allowed for all checks of one node. An agent that asks another member waits one second
+    /// longer.
     private static let timeout = Duration.seconds(6)
     private static let connectTime = Duration.seconds(1)
-    /// With more clock skew than this, in milliseconds, two nodes' logs and events can't be read side by
-    /// side.
+    /// The largest clock difference between two nodes that causes no warning, in milliseconds. With a larger
+    /// difference, the timestamps in their logs and events can't be compared.
     private static let clockTolerance: Int64 = 500
-    /// The most examinations that may be queued.
+    /// The maximum number of runs of the checks that may be queued on the worker thread.
     private static let capacity = 4
 
     private let node: any NodeView
@@ -38,12 +40,13 @@ final class Doctor {
 
     // MARK: this node
 
-    /// Examines this node on a worker thread, since disks and Postgres may hang.
+    /// Runs this node's checks. The slow checks run on a worker thread, because a disk or Postgres may hang.
     func examineNode(_ done: @escaping ([Finding]) -> Void) {
         let configuration = node.configuration
         let name = configuration.nodeName
         let lines = node.status().members
-        // The list of problems says why the others have no Postgres to ask.
+        // Only members that run as primary or standby are tested. For the others, the cluster's list of
+        // problems already says why Postgres is not running.
         let running = lines.filter { $0.role != .none }.map(\.name)
         let members = node.document?.members.filter { running.contains($0.id.name) }
         let known =
@@ -82,7 +85,7 @@ final class Doctor {
         var findings =
             MachineFacts(of: configuration).findings + OldLibraries(configuration: configuration).findings
         findings += unreadable.isEmpty ? readinessFindings(configuration) : unreadable
-        // Without a cluster there is no Postgres to ask.
+        // The remaining checks need Postgres, which runs only on a data node that has joined a cluster.
         guard configuration.nodeKind == .data, let members else { return findings }
         findings += configuration.postgresInstance.fileFindings(within: fileBudget)
         findings += configuration.postgresInstance.tlsFindings
@@ -101,9 +104,11 @@ final class Doctor {
         return finding
     }
 
-    /// Checks this node's secret or certificate, as its files are now.
+    /// Checks that this node's cluster secret and certificate can be loaded from their files, and that the
+    /// certificate does not expire soon.
     private static func readinessFindings(_ configuration: Configuration) -> [Finding] {
-        // A node without peers makes its own secret when it starts.
+        // A missing default secret file is no problem, because a node without peers generates the secret when
+        // it starts.
         let hasFiles = configuration.clusterSecretFile != nil || configuration.tlsCAFile != nil
         if !hasFiles, !Files.exists(configuration.clusterSecretPath) { return [] }
         do {
@@ -123,7 +128,8 @@ final class Doctor {
         }
     }
 
-    /// Checks the certificate that this member's Postgres shows to clients.
+    /// Checks that the certificate which this member's Postgres presents to clients is readable and does not
+    /// expire soon.
     private static func certificateFindings(_ instance: PostgresInstance, within time: Duration) -> [Finding]
     {
         guard time > .zero, let path = instance.certificateFile(within: time) else { return [] }
@@ -148,7 +154,8 @@ final class Doctor {
 
     private static let daysToRenew = 30
 
-    /// After a failover any member may have to stream from any other.
+    /// Checks that this node can connect to the Postgres port of every other data member. After a failover,
+    /// any member may have to stream WAL from any other.
     private static func postgresPortFindings(_ members: [Member], but name: String) -> [Finding] {
         let others = members.filter { $0.kind == .data && $0.id.name != name }
         let probes = others.map { PortProbe($0.address, UInt16(clamping: $0.postgresPort)) }
@@ -190,7 +197,8 @@ final class Doctor {
         }
     }
 
-    /// The members' findings, and one for each member whose findings are not known.
+    /// Returns the findings that the members sent, plus a warning for each member that sent no readable
+    /// answer.
     static func findings(in answers: PeerQuestions.Answers<[Finding]>) -> [Finding] {
         let missing =
             answers.silent.map { ($0, "did not answer") }

@@ -1,23 +1,25 @@
 import Control
 
-/// A client of `matriarch events`: its filter, and the events that it was already sent.
+/// The state of one client of `matriarch events`: its filter, and the events that it has already received.
 struct EventFollower {
-    /// The most events that are remembered as sent. Beyond it, those that their node no longer reports are
-    /// forgotten.
+    /// The size above which `seen` is pruned. Pruning drops the events that their own node no longer reports,
+    /// because those can't arrive again.
     static let seenLimit = 10_000
 
     /// The node whose events are wanted; nil for all nodes.
     let node: String?
-    /// A prefix of an ISO 8601 time. Older events are not wanted.
+    /// The earliest time of the events to send, as a prefix of an ISO 8601 time.
     let since: String
     private(set) var seen: Set<LoggedEvent> = []
 
-    /// Whether the event is to be sent. It is true only once for each event.
+    /// Returns whether the event matches the filter and has not been sent yet, and records it as sent.
     mutating func isNews(_ event: LoggedEvent) -> Bool {
         event.time >= since && (node == nil || event.node == node) && seen.insert(event).inserted
     }
 
-    /// - Parameter gathered: all events that the answering members still report.
+    /// Returns the events that must be sent to the client, and records them as sent.
+    ///
+    /// - Parameter gathered: all events that the members which answered still report.
     mutating func news(in gathered: [LoggedEvent]) -> [LoggedEvent] {
         let news = gathered.filter { isNews($0) }
         if seen.count > Self.seenLimit {

@@ -4,13 +4,13 @@ import Platform
 import Postgres
 import Supervision
 
-/// Queries the members' Postgres for what commands need beyond the members' reports. Each member queries its
-/// own Postgres, on a short-lived thread.
+/// Queries Postgres on the members for information that commands need but that the regular status reports
+/// lack. Each member queries its own Postgres, on a short-lived thread.
 final class Inquiries: PeerService {
-    /// The time for a query to Postgres. A question to a peer gets twice as long.
+    /// The time allowed for a query to Postgres. A request to another member may take twice as long.
     private static let budget = Duration.seconds(1)
 
-    /// Any user may run `config show`.
+    /// The limit on concurrent queries. It is needed because any local user may run `matriarch config show`.
     private let limit = BackgroundJob.Limit(8)
 
     override init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
@@ -23,7 +23,8 @@ final class Inquiries: PeerService {
         }
     }
 
-    /// The settings of each data member that answers.
+    /// Collects the Postgres parameters of each data member that answers, for comparison with the
+    /// cluster-wide settings.
     func settings(_ done: @escaping (SettingsComparison) -> Void) {
         guard let document = node.document else { return done(SettingsComparison()) }
         let holders = node.dataMembers
@@ -35,7 +36,8 @@ final class Inquiries: PeerService {
         }
     }
 
-    /// What a switchover from the open primary would reset, in sentences.
+    /// Asks the primary which unlogged relations a switchover would empty, and passes the resulting warnings
+    /// to `done`.
     func unlogged(_ done: @escaping ([String]) -> Void) {
         guard let primary = node.openPrimary else { return done([]) }
         let unknown = [
@@ -51,7 +53,8 @@ final class Inquiries: PeerService {
         query({ try $0.tunedSettings(within: Self.budget) }, done)
     }
 
-    /// The answer is nil when Postgres can't be queried.
+    /// Runs `question` against the local Postgres on a background thread. `done` gets nil if Postgres can't
+    /// be queried.
     private func query<Answer: Sendable>(
         _ question: @escaping @Sendable (PostgresInstance) throws -> Answer,
         _ done: @escaping (Answer?) -> Void

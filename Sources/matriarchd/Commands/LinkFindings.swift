@@ -3,7 +3,7 @@ import Consensus
 import Peers
 import Supervision
 
-/// What the links to other agents tell `matriarch doctor`.
+/// Produces the findings of `matriarch doctor` about this node's connections to the other members.
 struct LinkFindings {
     let node: any NodeView
     let network: PeerNetwork
@@ -13,7 +13,8 @@ struct LinkFindings {
         return members.isEmpty ? seedFindings() : linkFindings(members) + replicationFindings(members)
     }
 
-    /// Only the primary reports these, because they are about the whole cluster.
+    /// Advises turning on TLS if replication between the members is unprotected. Only the primary reports
+    /// this, because it concerns the whole cluster.
     private func replicationFindings(_ members: [Member]) -> [Finding] {
         guard let document = node.document, document.primary?.member == node.me,
             members.count(where: { $0.kind == .data }) > 1, document.security?.tls.isUsed != true,
@@ -30,7 +31,8 @@ struct LinkFindings {
         return [.advice("tls", problem, remedy: remedy)]
     }
 
-    /// Reports which seeds are connected, and why others are not, while this node is in no cluster.
+    /// Reports which addresses from the `peers` setting are connected, and why the others are not. These
+    /// findings are used while this node is in no cluster.
     private func seedFindings() -> [Finding] {
         node.settings.seeds.flatMap { seed -> [Finding] in
             let places = network.places(of: seed.target)
@@ -56,7 +58,8 @@ struct LinkFindings {
         )
     }
 
-    /// Each pair of agents has two links, one opened by either side: so both directions are known here.
+    /// Reports the members with which a connection is missing. Each pair of agents has two connections, one
+    /// opened by each side, so this node can check both directions.
     private func linkFindings(_ members: [Member]) -> [Finding] {
         let others = members.filter { $0.id != node.me }
         let there = Set(network.reachable.map(\.name))
@@ -70,7 +73,7 @@ struct LinkFindings {
             let target = PeerTarget(host: goal.address, port: UInt16(clamping: goal.peerPort))
             let failure = isHere ? nil : network.places(of: target).first?.failure
             switch failure {
-            // The list of problems says as much.
+            // An unreachable member is skipped, because the cluster's list of problems already reports it.
             case nil, .noAnswer: if absent.contains(member.id.name) { continue }
             case .noAddress, .refused: break
             }

@@ -4,11 +4,13 @@ import Platform
 import Postgres
 import Supervision
 
-/// What `matriarch doctor` says of this node's processes whose libraries an update has replaced.
+/// Finds this node's processes that still use shared libraries which an update has replaced on disk, for
+/// `matriarch doctor`.
 struct OldLibraries {
     let configuration: Configuration
 
-    /// For the children of the postmaster, of which there may be thousands. The oldest come first.
+    /// The time allowed for checking the processes of one program. The limit is needed because Postgres may
+    /// have thousands of processes. The oldest are checked first.
     private static let budget = Duration.milliseconds(500)
 
     var findings: [Finding] {
@@ -21,7 +23,7 @@ struct OldLibraries {
         }
     }
 
-    /// The guard is linked statically.
+    /// Checks Matriarch's own processes. The guard is left out, because it is linked statically.
     private func ofOurs() throws -> [Finding] {
         let replace =
             "restart only the agent; Postgres keeps running. On that node, run: systemctl kill "

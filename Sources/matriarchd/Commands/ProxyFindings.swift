@@ -2,7 +2,7 @@ import Config
 import Postgres
 import Supervision
 
-/// What `matriarch doctor` says of this node's proxy.
+/// Produces the findings of `matriarch doctor` about the configuration of this node's proxy.
 enum ProxyFindings {
     static func of(_ configuration: Configuration, _ security: Security?) -> [Finding] {
         ofAddresses(configuration, security) + ofClearText(configuration, security)
@@ -20,7 +20,8 @@ enum ProxyFindings {
         ]
     }
 
-    /// What keeps the proxy from telling Postgres where a client comes from.
+    /// Reports settings that keep the proxy from passing clients' real addresses to Postgres, if the access
+    /// rules depend on those addresses.
     private static func ofAddresses(_ configuration: Configuration, _ security: Security?) -> [Finding] {
         guard security?.needsClientAddress == true else { return [] }
         if configuration.peerProxyPort == 0 {

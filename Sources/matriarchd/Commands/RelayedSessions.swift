@@ -4,19 +4,22 @@ import Glibc
 import Platform
 import Postgres
 
-/// The primary's end of the sessions that the agents carry for `matriarch connect` (`RelayStep`).
+/// The primary's end of the Postgres sessions that the agents relay for `matriarch connect`. The command
+/// drives each session with a series of `RelayStep` requests.
 ///
-/// Each is a connection to the Unix socket, where peer authentication admits the agent's role.
+/// Each session is a connection to Postgres' Unix socket, where peer authentication admits the agent's role.
 final class RelayedSessions {
-    /// Each keeps up to two of the places on the asking agent's control socket.
+    /// The maximum number of concurrent sessions. Each session occupies up to two of the limited connections
+    /// to the control socket of the agent that the command talks to.
     private static let mostAtOnce = 8
-    /// A session whose command has not been heard for this long is closed.
+    /// How long a session may go without a request from its command before it is closed.
     private static let keepFor = Duration.seconds(30)
 
+    /// The connection to Postgres of one relayed session.
     private final class Connection {
         let fd: Int32
         var askedAt = BootClock.now()
-        /// Answers the read that waits.
+        /// A callback that answers the pending read request; nil if no read is pending.
         var wake: (() -> Void)?
 
         init(fd: Int32) { self.fd = fd }

@@ -3,10 +3,12 @@ import Control
 import Peers
 import Supervision
 
-/// Answers `secret rotate` and `password rotate`. The command line draws the new values, so that a request
-/// which it repeats after a change of leader is the same request.
+/// Handles `matriarch secret rotate` and `matriarch password rotate`. The command-line tool generates the new
+/// values, not the agent. So a request that the tool retries after a change of leader is identical, and does
+/// not rotate twice.
 final class RotationHandler {
-    /// Nil on a node that authenticates by certificates alone.
+    /// The component that applies a rotated cluster secret; nil on a node that authenticates only by
+    /// certificates.
     weak var secrets: SecretKeeper?
     weak var passwords: CredentialFiles?
 
@@ -19,7 +21,8 @@ final class RotationHandler {
         call.command == .secretRotate ? rotateSecret(call, document) : rotatePassword(call, document)
     }
 
-    /// A dry run changes nothing, and tells what this node's files hold.
+    /// Returns whether the call is a dry run. A dry run changes nothing, and reports whether this node's
+    /// files hold the current secret or password.
     private func isQuestion(_ call: ControlCall) -> Bool { call.arguments[.dryRun] != nil }
 
     private func rotateSecret(_ call: ControlCall, _ document: ClusterDocument) {
@@ -41,7 +44,8 @@ final class RotationHandler {
             return call.fail(.refused, "a later `matriarch secret rotate` has replaced this rotation")
         }
         guard let secrets else { return call.submit(.secure(.keys(key: key, secret: nil))) }
-        // Until that is decided, nobody knows which secret this rotation would replace.
+        // While another rotation is uncommitted, it is unknown which secret this rotation would replace, so
+        // the caller must retry.
         if let other = secrets.uncommitted, other != new.hexadecimal {
             return call.fail(.tryAgain, "another rotation is still in progress")
         }

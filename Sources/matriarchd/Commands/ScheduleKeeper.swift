@@ -5,23 +5,29 @@ import Glibc
 import Platform
 import Supervision
 
-/// Gives the scheduled commands at their time, one after the other, while this member is the open primary.
+/// Runs scheduled switchovers and restarts when they are due, one at a time, while this member is the primary
+/// and accepts writes.
 ///
-/// A command runs once at most: only after the cluster has committed that it left the schedule.
+/// The schedule is part of the cluster document, which is the cluster's replicated state. A command starts
+/// only after its removal from the schedule has been committed, so it never runs twice.
 final class ScheduleKeeper {
+    /// How far the current scheduled command has got.
     private enum Stage {
         case idle
-        /// The node's answer, or the end of a restart, is awaited.
+        /// This class is waiting for the node's answer to a request, or for a restart to finish.
         case waiting
-        /// The document of that version is without the command.
+        /// The command is being removed from the schedule. It can start once this version of the cluster
+        /// document is committed.
         case taking(ScheduledCommand, Version)
-        /// The document of that version holds the switchover.
+        /// The switchover was accepted in this version of the cluster document, and its outcome is awaited.
         case switching(ScheduledCommand, to: MemberID, Version)
     }
 
-    /// A command that is later than this, in seconds, is dropped: its maintenance window may be over.
+    /// How late a command may still start, in seconds. A later command is cancelled, because its maintenance
+    /// window may be over.
     private static let mostLateness: Int64 = 600
-    /// The wall clock may be set at any moment, so it is read this often.
+    /// The interval at which the wall clock is checked. A single long timer would not do, because the clock
+    /// may be set at any moment.
     private static let interval = Duration.seconds(1)
 
     private let node: any NodeView
@@ -37,7 +43,8 @@ final class ScheduleKeeper {
         (self.node, self.loop, self.switchovers, self.clock) = (node, loop, switchovers, clock)
     }
 
-    /// Sees the node after a step. No timer runs while there is nothing to do.
+    /// Starts the timer for the next check if there is something to wait for. The agent calls this after
+    /// every event that the node handles.
     func follow() {
         guard timer == nil else { return }
         var pause = Self.interval
@@ -80,7 +87,8 @@ final class ScheduleKeeper {
         else { return }
         stage = .waiting
         node.request(.schedule(change: .take(command: command))) { [weak self] answer in
-            // After a refusal the next look finds the command again, unless it was cancelled.
+            // If the removal from the schedule was refused, the next check finds the command again, unless it
+            // has been cancelled.
             self?.stage = answer.document.map { .taking(command, $0) } ?? .idle
         }
     }
@@ -89,7 +97,8 @@ final class ScheduleKeeper {
         let status = node.status()
         guard let committed = status.document, committed >= version else { return }
         guard committed.term == version.term else {
-            // A later leader may have dropped this change, and then has the command in its schedule.
+            // The Raft leader has changed. If the new leader discarded the removal, the command is still in
+            // the schedule, and is not lost.
             if node.document?.scheduled.contains(command) == true { return stage = .idle }
             return end(
                 command, .warning,
@@ -155,9 +164,11 @@ final class ScheduleKeeper {
         }
     }
 
-    /// Runs `matriarch restart --rolling`, which bounds each of its steps and dies with this agent.
+    /// Runs `matriarch restart --rolling` as a child process, and waits for it. No timeout is needed, because
+    /// that command limits each of its own steps. The child is killed if this agent exits.
     ///
-    /// - Returns: the outcome, if it failed or warned.
+    /// - Returns: a description of the failure or the warnings; nil if the restart succeeded without
+    ///   warnings.
     private static func restartAll(runtimeDirectory: String) -> String? {
         var environment = ChildProcess.ownEnvironment
         environment["MATRIARCH_RUNTIME_DIRECTORY"] = runtimeDirectory

@@ -3,9 +3,10 @@ import Consensus
 import Control
 import Supervision
 
-/// Turns `--at` and `--abort` of a switchover or a restart into a change of the schedule.
+/// Handles the flags `--at` and `--abort` of the switchover and restart commands, which add a command to the
+/// cluster's schedule or cancel one.
 struct ScheduleRequest {
-    /// The end of the year 9999, in seconds since 1970.
+    /// The latest time that `--at` accepts, in seconds since 1970. It is the end of the year 9999.
     private static let latest: Int64 = 253_402_300_799
 
     let call: ControlCall
@@ -54,7 +55,7 @@ struct ScheduleRequest {
         }
     }
 
-    /// A switchover that is under way goes before one that is scheduled.
+    /// Cancels the switchover that is in progress. If none is in progress, cancels the scheduled switchover.
     func abortSwitchover() {
         guard node.status().switchoverTo == nil, scheduled.contains(where: { $0.kind == .switchover }) else {
             return call.submit(.callOff)

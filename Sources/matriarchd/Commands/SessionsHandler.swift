@@ -6,16 +6,19 @@ import Postgres
 import Proxy
 import Supervision
 
-/// Serves `matriarch sessions`: pages through the primary's backends, every proxy's clients, and the backends
-/// again. The command joins the pages, so the control thread never works on more than one.
+/// Handles `matriarch sessions`. It sends the client three lists, page by page: the primary's backends, the
+/// clients of every proxy, and the backends again. The command-line tool joins the pages, so that the agent's
+/// control thread never processes more than one page at a time.
 final class SessionsHandler: PeerService {
-    /// What a member is asked for, followed by the place where the page begins.
+    /// The kind of list that is requested from a member. In the request, this word is followed by the key
+    /// after which the page begins.
     private enum Subject: String {
         case backends = "backends"
         case clients = "clients"
     }
 
-    /// With the longest names, a page of either kind stays within the frame of a peer link.
+    /// The number of backends per page. This size and `clientsPerPage` keep a page within the size limit of a
+    /// frame between agents, even with the longest names.
     private static let backendsPerPage = 200
     private static let clientsPerPage = 1000
     private static let proxyTime = Duration.seconds(2)
@@ -79,7 +82,8 @@ final class SessionsHandler: PeerService {
         }
     }
 
-    /// Calls `each` with every page. The last one has no `next`, and may be a failure.
+    /// Fetches a list from `member` page by page, and calls `each` with every page. The last page has no
+    /// `next`, and may report a failure.
     private func pages(
         of subject: Subject, from member: MemberID, after place: String = "",
         _ each: @escaping (SessionPage) -> Void

@@ -2,24 +2,28 @@ import Control
 import Postgres
 import Supervision
 
-/// Compares the Postgres settings of the cluster with those that each member's Postgres really has.
+/// Compares the cluster-wide Postgres parameters with the values that each member's Postgres actually has.
 struct SettingsComparison {
     var shared: [PostgresSetting] = []
-    /// The settings of each data member; nil for one that did not answer.
+    /// The parameters of each data member. `settings` is nil for a member that did not answer.
     var members: [(name: String, settings: [MemberSetting]?)] = []
-    /// The agents set `archive_command`, each with its own paths.
+    /// Whether backups are configured. Each agent then sets `archive_command` with its own paths, so
+    /// differences in that parameter are not reported.
     var hasBackups = false
 
-    /// How a member departs from a shared setting.
+    /// A difference between one member's value of a parameter and the cluster-wide value.
     struct Departure {
         enum Kind { case overruled, notInForce, notThereYet }
 
         let member: String
         let kind: Kind
-        /// The member's own value; nil for Postgres' default.
+        /// The member's own value; nil if the member uses Postgres' default.
         let value: String?
 
-        /// - Parameter showsValue: false where a value may be a secret.
+        /// Returns a description of the difference for the operator.
+        ///
+        /// - Parameter showsValue: whether to include the member's value. Pass false if the reader must not
+        ///   see a value that may be a secret.
         func text(showsValue: Bool) -> String {
             let own = value.flatMap { showsValue ? "'\($0)'" : nil } ?? "another value"
             return switch kind {
@@ -44,15 +48,17 @@ struct SettingsComparison {
         }
     }
 
-    /// A member cuts long values.
+    /// Returns whether a member's value equals the cluster-wide value. Members truncate long values in their
+    /// answers, so a truncated value only has to be a prefix.
     private static func isSame(_ own: String, _ shared: String) -> Bool {
         own == shared || own.utf8.count >= MemberSetting.longestValue && shared.utf8.starts(with: own.utf8)
     }
 
     // MARK: for doctor
 
-    /// A difference in these settings matters at a failover: only a primary acts on them, or applications
-    /// depend on them.
+    /// The parameters for which a difference between members is a warning rather than a note. Such a
+    /// difference matters after a failover, because only the primary uses the parameter, or because
+    /// applications depend on it.
     private static let weighty: Set = [
         "archive_mode", "archive_command", "archive_library", "archive_timeout", "wal_level", "ssl",
         "shared_preload_libraries", "session_preload_libraries", "max_connections",
@@ -61,7 +67,7 @@ struct SettingsComparison {
         "search_path", "timezone",
     ]
 
-    /// The findings leave out the values, which may be secrets.
+    /// The findings for `matriarch doctor`. They omit the parameters' values, which may be secrets.
     var findings: [Finding] { overruled + unequal + uncompared }
 
     private var uncompared: [Finding] {
@@ -75,7 +81,8 @@ struct SettingsComparison {
         }
     }
 
-    /// Settings that only wait for a restart are left out, because each member's report has them.
+    /// Warnings about cluster-wide parameters that a member overrides with ALTER SYSTEM. Parameters that only
+    /// await a restart are left out, because each member reports those itself.
     private var overruled: [Finding] {
         shared.flatMap { setting in
             departures(from: setting).filter { $0.kind == .overruled }.map { departure in
@@ -113,7 +120,8 @@ struct SettingsComparison {
 }
 
 extension SharedSettingLine {
-    /// As everybody may see it.
+    /// This line as an unprivileged user may see it: a value that may be a secret is replaced by a
+    /// placeholder.
     var forEverybody: SharedSettingLine {
         SecretSettings.contains(key) ? SharedSettingLine(key: key, value: SecretSettings.placeholder) : self
     }

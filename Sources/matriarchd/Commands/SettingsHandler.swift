@@ -5,13 +5,14 @@ import Platform
 import Postgres
 import Supervision
 
-/// The settings that all members test before the cluster adopts them.
+/// A proposed change of the cluster-wide settings, which is sent to all members for testing before it is
+/// committed.
 struct SettingsProposal: Codable {
     var settings: [PostgresSetting]
     var reset: [String]
-    /// Whether commits are to wait for synchronous standbys.
+    /// Whether the change sets a `synchronous_mode` in which commits wait for synchronous standbys.
     var isQuorum: Bool
-    /// Nil from an agent of release 0.2.
+    /// The TLS setting and the access rules to test; nil if an agent of release 0.2 sent the proposal.
     var tls: TLSTrial?
     var leaseMilliseconds: Int64?
 
@@ -24,10 +25,10 @@ struct SettingsProposal: Codable {
     }
 }
 
-/// `matriarch config`: the settings that the whole cluster shares. All members try new values of Postgres'
-/// own before the leader is asked for them.
+/// Handles the `matriarch config` commands, which show and change the cluster-wide settings. The members test
+/// new values of Postgres parameters before the change is submitted to the Raft leader.
 final class SettingsHandler: PeerService {
-    /// How long each member has for the test, including its Postgres.
+    /// How long each member may take to test a change, including the time that its Postgres needs.
     static let timeout = Duration.seconds(8)
 
     private let inquiries: Inquiries
@@ -38,9 +39,10 @@ final class SettingsHandler: PeerService {
         peers.serve(PeerRequests.trial) { [unowned self] in test($0, $1) }
     }
 
-    // MARK: telling
+    // MARK: Showing the settings
 
-    /// The shared settings, then this member's values of the other settings that tuning covers.
+    /// Collects the lines for `matriarch config show`. The cluster-wide settings come first, followed by this
+    /// member's values of the other parameters that automatic tuning covers.
     func lines(for asker: ControlCredentials, _ done: @escaping ([SharedSettingLine]) -> Void) {
         sharedLines(for: asker) { [inquiries] shared in
             inquiries.ownTunedSettings { tuned in
@@ -56,7 +58,8 @@ final class SettingsHandler: PeerService {
         }
     }
 
-    /// The shared settings of the committed document, with remarks on members that have other values.
+    /// Collects a line for each committed cluster-wide setting, with remarks about the members that have
+    /// another value.
     private func sharedLines(for asker: ControlCredentials, _ done: @escaping ([SharedSettingLine]) -> Void) {
         guard node.document?.postgresSettings.isEmpty == false else { return done(ownLines) }
         inquiries.settings { [ownLines] comparison in
@@ -77,8 +80,9 @@ final class SettingsHandler: PeerService {
         node.document.map(SharedSettingLine.agentSettings) ?? []
     }
 
-    /// Answers with the settings once this node has all that the leader has, so that a file is not compared
-    /// with outdated ones. A change of nothing gets the leader's version.
+    /// Handles `matriarch config export`. The reply waits until this node's copy of the cluster's state is as
+    /// new as the Raft leader's, so that a settings file is not compared with outdated values. To learn the
+    /// leader's version, the function submits an empty change.
     func export(_ call: ControlCall, until deadline: Deadline = .after(SettingsHandler.timeout)) {
         node.request(.configure(SettingsChange())) { [self] answer in
             if let newest = answer.document, let own = node.status().document, own >= newest {
@@ -96,9 +100,10 @@ final class SettingsHandler: PeerService {
         }
     }
 
-    // MARK: trying
+    // MARK: Testing new settings
 
-    /// Tests whether this node's Postgres accepts the settings, on a worker thread, since Postgres may hang.
+    /// Tests whether this node's Postgres accepts the proposed settings. The test runs on a background
+    /// thread, because Postgres may hang.
     private func test(_ proposal: SettingsProposal, _ done: @escaping (SettingsTrial) -> Void) {
         guard node.configuration.nodeKind == .data else { return done(SettingsTrial()) }
         if let lease = proposal.leaseMilliseconds,
@@ -124,7 +129,8 @@ final class SettingsHandler: PeerService {
 
     // MARK: changing
 
-    /// Has all members try the change, then submits it.
+    /// Asks all members to test the change, and then submits it to the Raft leader. A dry run only tests the
+    /// change.
     func change(_ change: SettingsChange, isDryRun: Bool = false, _ done: @escaping (CommandAnswer) -> Void) {
         if let reason = SettingsHandler.overruling(of: change, in: node.document?.durability.mode) {
             return done(CommandAnswer(verdict: .refused, reason: reason))
@@ -139,7 +145,8 @@ final class SettingsHandler: PeerService {
         }
         let proposal = SettingsProposal(change, security: node.document?.security)
         peers.askAll([node.me] + peers.others, PeerRequests.trial, proposal, within: Self.timeout) { [self] in
-            // A witness has no Postgres to test with. This member's own refusal is reported first.
+            // Only the answers of data members count, because other members have no Postgres to test with.
+            // This member's result comes first, so that its own refusal is the one reported.
             let own = $0.all.filter { $0.member == node.me && node.configuration.nodeKind == .data }
             let others = $0.all.filter { $0.member != node.me && node.dataMembers.contains($0.member) }
             conclude(
@@ -175,7 +182,8 @@ final class SettingsHandler: PeerService {
         complete(CommandAnswer(verdict: refusal == nil ? .accepted : .refused, reason: refusal))
     }
 
-    /// The refusal of a setting that the agents overrule while backups are configured.
+    /// Returns an error message if the change sets an archiving parameter, and nil otherwise. The agents
+    /// override those parameters while backups are configured.
     private static func backupRefusal(to change: SettingsChange) -> String? {
         let taken = ["archive_mode", "archive_command", "archive_library", "archive_timeout"]
         guard let name = change.set.map(\.name).first(where: taken.contains) else { return nil }
@@ -184,16 +192,18 @@ final class SettingsHandler: PeerService {
             + "Use `matriarch backup configure \(flag)`"
     }
 
-    /// The settings' `synchronous_commit`, if commits then do not wait for a standby's disk.
+    /// Returns the value of `synchronous_commit` in `settings` if commits would not wait for a standby to
+    /// flush their WAL. Returns nil otherwise.
     private static func weakCommitLevel(in settings: [PostgresSetting]) -> String? {
         let weak = ["off", "false", "no", "0", "local", "remote_write"]
         return settings.first { $0.name == "synchronous_commit" && weak.contains($0.value.lowercased()) }?
             .value
     }
 
-    /// The refusal of a `synchronous_commit` that the agents would overrule.
+    /// Returns an error message if the change sets `synchronous_commit` to a weak level that the agents would
+    /// override, because `synchronous_mode` is `quorum` or `quorum_strict`. Returns nil otherwise.
     ///
-    /// - Parameter mode: the cluster's before the change.
+    /// - Parameter mode: the cluster's `synchronous_mode` before the change.
     static func overruling(of change: SettingsChange, in mode: Durability.Mode?) -> String? {
         guard let level = weakCommitLevel(in: change.set), let mode = change.mode ?? mode,
             mode == .quorum || mode == .quorumStrict
@@ -204,7 +214,9 @@ final class SettingsHandler: PeerService {
             + "change it for one session or role, or set synchronous_mode=off"
     }
 
-    /// The warning when an accepted change leaves a `synchronous_commit` that is or will be overruled.
+    /// Returns a warning if the change sets a weak `synchronous_commit`, or changes `synchronous_mode` while
+    /// a weak level is set. The agents override that level whenever replication is synchronous. Returns nil
+    /// if the resulting mode is `off`.
     static func commitWarning(
         of change: SettingsChange, in mode: Durability.Mode, shared: [PostgresSetting]
     ) -> String? {
@@ -217,14 +229,15 @@ final class SettingsHandler: PeerService {
             + "synchronously. Matriarch then overrides it, so that commits wait for a standby"
     }
 
-    /// The reason not to submit the change to the leader; nil when there is none.
+    /// Evaluates the members' test results. Returns the answer that rejects the change, or nil if the change
+    /// may be submitted to the Raft leader.
     ///
-    /// - Parameter given: the names of the Postgres settings that the cluster already sets.
+    /// - Parameter given: the names of the Postgres parameters that the cluster already sets.
     static func refusal(
         to change: SettingsChange, _ trials: [(member: String, trial: SettingsTrial)], given: Set<String>
     ) -> CommandAnswer? {
-        // An untested value could break the configuration files of all members. A reset is the way back,
-        // so it needs no test.
+        // A new value needs a test on at least one member, because a bad value could break the configuration
+        // files of all members. A reset needs no test, because it is how the operator undoes a bad value.
         if trials.isEmpty, !change.set.isEmpty || SettingsProposal(change).isQuorum {
             let reason = "no data member tested the settings in time, so nothing was changed"
             return CommandAnswer(verdict: .tryAgain, reason: reason)
@@ -243,7 +256,8 @@ final class SettingsHandler: PeerService {
         return slip.map { CommandAnswer(verdict: .refused, reason: "there is no setting \($0)") }
     }
 
-    /// Corrects the leader's "set on all members" for members that overrule a setting or did not answer.
+    /// Corrects the lines in which the Raft leader reports a parameter as set on all members. The corrected
+    /// line names the members that override the parameter or did not answer.
     private static func qualified(
         _ lines: [AnswerLine], of change: SettingsChange, _ trials: [(member: String, trial: SettingsTrial)],
         _ silent: [String]

@@ -2,28 +2,30 @@ import Consensus
 import Platform
 import Supervision
 
-/// Asks the node for a switchover, and asks again for a bounded time while what is in the way ends by itself.
-/// Commands, SIGUSR1 and the schedule all come here.
+/// Submits switchover requests to the node, and retries them for a limited time while the obstacle is
+/// temporary. Requests from the command line, from SIGUSR1 and from the schedule all pass through this class.
 final class SwitchoverWaits {
-    /// One request for a switchover, until its last answer.
+    /// One request for a switchover, with the state of its retries.
     final class Wish {
         let command: Command
-        /// False when the first answer is the last.
+        /// Whether the request may be retried. If this is false, the node's first answer is final.
         var mayWait = true
-        /// Takes the lines that say what is waited for.
+        /// Receives the progress messages that say what the switchover is waiting for.
         var progress: (String) -> Void = { Log.notice("switchover: \($0)") }
-        /// False once the asker has left, so that no switchover comes as a surprise later.
+        /// Returns false once the client has disconnected. The retries then stop, so that no switchover
+        /// happens unexpectedly later.
         var isWanted: () -> Bool = { true }
 
         fileprivate let done: (CommandAnswer) -> Void
         fileprivate let began = BootClock.now()
-        /// When a member that could be the target last came closer than it had been.
+        /// When a possible target of the switchover last made progress in catching up with the primary.
         fileprivate var progressedAt = BootClock.now()
         fileprivate var leastLag = UInt64.max
-        /// The primary that the request is about.
+        /// The primary that the switchover is meant to replace; nil while no member accepts writes.
         fileprivate var primary: MemberID?
         fileprivate var wasPrimaryOnRecord = false
-        /// The last line's reason without its numbers, which change with each answer.
+        /// The reason in the last progress message, and when that message was sent. The digits are removed
+        /// from the reason, because its numbers change with each answer.
         fileprivate var told: (words: String, at: Instant)?
 
         init(_ command: Command, done: @escaping (CommandAnswer) -> Void) {
@@ -33,28 +35,35 @@ final class SwitchoverWaits {
 
     private static let interval = Duration.milliseconds(200)
     private static let reminderInterval = Duration.seconds(10)
-    /// An agent that was started a moment ago is heard within this time. Until then it looks like a lost one.
+    /// How long a request waits for an unreachable target. A member whose agent has just started makes
+    /// contact within this time, and until then looks like a failed member.
     private static let arrivalTime = Duration.seconds(3)
 
     private let node: any NodeView
     private let loop: EventLoop
     private let backups: BackupHandler
-    /// Records that a request was given up.
+    /// Records an event when a request is abandoned.
     var tell: (String) -> Void = { _ in }
 
     init(node: any NodeView, loop: EventLoop, backups: BackupHandler) {
         (self.node, self.loop, self.backups) = (node, loop, backups)
     }
 
-    /// Longer than the boot wait, which is a little more than a lease.
+    /// How long a request is retried without progress. This exceeds the time for which a member can't take
+    /// part in elections after a reboot, which is a little more than one lease.
     private var timeout: Duration { max(Timings.switchoverTimeout, node.document?.lease ?? .zero) * 2 }
 
-    /// - Parameter asked: the primary when the request came, if that was earlier.
+    /// Submits a switchover request, after the backup repositories have been checked for timeline numbers
+    /// that are already in use.
+    ///
+    /// - Parameter asked: the primary at the time when the request arrived, if the caller has done other work
+    ///   since. Nil means the current primary.
     func submit(_ wish: Wish, about asked: MemberID? = nil) {
         wish.primary = asked ?? node.openPrimary
         wish.wasPrimaryOnRecord = node.document?.primaryMember == node.me
         backups.lookForTimelines { [self] in
-            // Questions to a lost primary may outlast its failover.
+            // The preceding requests to the primary may have waited so long for a failed primary that a
+            // failover has completed meanwhile.
             if let former = wish.primary, let now = node.document?.primaryMember, now != former {
                 return giveUp(wish, "\(now) has replaced \(former) as the primary in the meantime")
             }
@@ -103,7 +112,8 @@ final class SwitchoverWaits {
         let status = node.status()
         var wanted = status.members.filter { $0.name != status.primary && $0.reachable }
         if case .switchover(let named?, _, _, _) = wish.command { wanted.removeAll { $0.name != named.name } }
-        // A member within the limit is not waited for because of its lag.
+        // A lag below `maximumLagOnFailover` does not delay the switchover, so a further decrease does not
+        // count as progress.
         let lag = max(wanted.compactMap(\.lagBytes).min() ?? .max, node.document?.maximumLagOnFailover ?? 0)
         guard lag < wish.leastLag || wanted.contains(where: { $0.isProgressing == true }) else { return }
         (wish.leastLag, wish.progressedAt) = (min(lag, wish.leastLag), BootClock.now())
@@ -114,7 +124,9 @@ final class SwitchoverWaits {
         wish.done(CommandAnswer(verdict: .tryAgain, reason: reason))
     }
 
-    /// Whether something else decides who is primary. A switchover after that might undo it.
+    /// Returns whether the request must be abandoned, because the primary has changed, or because another
+    /// switchover, a pause or a major upgrade is in progress. A late switchover could undo the result of that
+    /// other action.
     private func isOvertaken(_ wish: Wish) -> Bool {
         guard let document = node.document else { return false }
         if document.switchover != nil { return true }
@@ -125,7 +137,8 @@ final class SwitchoverWaits {
         return wish.primary == node.me && !wish.wasPrimaryOnRecord
     }
 
-    /// The target, or one of the standbys if none is named, when only unreachable members could take over.
+    /// Returns the name of a member to wait for if all possible targets are unreachable or stopped, and nil
+    /// otherwise. That member is the named target, or the first standby if the request names none.
     private func absentee(for wish: Wish) -> String? {
         var target: String?
         switch wish.command {

@@ -3,13 +3,16 @@ import Peers
 import Platform
 import Supervision
 
-/// Encodes envelopes and sends them to other agents.
+/// Encodes messages (`Envelope`) and sends them to other agents.
 final class EnvelopeSender {
     private let node: any NodeView
     private let network: PeerNetwork
-    /// A heartbeat is the same for all peers, so it is encoded once.
+    /// The last message and its encoding. The same heartbeat goes to every peer, so this cache saves encoding
+    /// it again for each.
     private var lastSent: (envelope: Envelope, frame: [UInt8])?
-    /// The last heartbeat or request for a vote to each urgent peer. A new link need not wait for the next.
+    /// The last heartbeat or vote request for each peer in `network.urgentPeers`, by peer name. These are the
+    /// voters, while the leader's lease is running out. The message is resent as soon as the peer reconnects,
+    /// so that the peer need not wait for the next one.
     private var urgent: [String: [UInt8]] = [:]
 
     init(node: any NodeView, network: PeerNetwork) {
@@ -48,10 +51,11 @@ final class EnvelopeSender {
 }
 
 extension Supervision.PeerAddress {
-    /// Marks a seed that stands for all addresses of a name (`dns:NAME` in `peers`).
+    /// The prefix that marks a host as standing for all addresses of a DNS name, as in `dns:NAME` in the
+    /// `peers` setting.
     static let groupPrefix = "dns:"
 
-    /// The address as the peer network takes it.
+    /// This address, converted to the type that `PeerNetwork` uses.
     var target: PeerTarget {
         let isGroup = host.hasPrefix(Self.groupPrefix)
         return PeerTarget(
@@ -61,7 +65,7 @@ extension Supervision.PeerAddress {
 }
 
 extension Endpoint {
-    /// The endpoint as the node takes it.
+    /// This endpoint, converted to the type that `Node` uses.
     var peerAddress: Supervision.PeerAddress {
         Supervision.PeerAddress(member: nil, host: host, port: Int(port))
     }

@@ -3,12 +3,15 @@ import Glibc
 import Platform
 import Supervision
 
-/// Keeps the connection to the guard, starts a guard where none runs, and reports the guard's state to the
-/// node. When the guard is gone or does not answer, the agent kills Postgres itself.
+/// Manages the agent's connection to the guard. The guard (`matriarch-guard`) is the parent process of
+/// Postgres, and stops a primary whose lease has expired.
+///
+/// This class starts a guard if none is running, and reports the guard's state to the node. If the guard
+/// exits or does not answer, this class kills Postgres itself.
 final class GuardKeeper {
-    /// The interval between attempts to connect.
+    /// The interval between attempts to connect to the guard.
     private static let retryEvery = Duration.milliseconds(20)
-    /// A guard that was just started gets this long before another is started.
+    /// The time that a newly started guard gets to accept connections before another guard is started.
     private static let startEvery = Duration.seconds(1)
     /// The interval between attempts to prove that no Postgres process is left.
     private static let proveEvery = Duration.milliseconds(500)
@@ -16,26 +19,29 @@ final class GuardKeeper {
     private let loop: EventLoop
     private var program: GuardProgram
     private let spawns: Bool
-    /// The guard counts as lost when an answer takes longer than this, which is the demote margin.
+    /// How long the guard may take to answer before it counts as lost. The value is the demote margin: the
+    /// time before the end of its lease at which a primary begins to shut down.
     private var timeout: Duration
     private let cleaner: WorkerThread
     let session: Int64
     private var link: GuardLink?
-    /// The guard's process as it was when the link was made, since its pid alone may be reused.
+    /// The guard's entry in the process table when the connection was made. The entry includes the start
+    /// time, because the pid alone may be reused by another process.
     private var guardEntry: ProcessTable.Entry?
     private var lastStart = Instant.zero
     private var known: GuardState?
-    /// The kernel's count of OOM kills when this Postgres was first seen.
+    /// The kernel's count of OOM kills when the current postmaster was first seen; nil if it is unknown.
     private var killsBefore: UInt64?
     private var isLeaving = false
-    /// The agent replaces the guard only once, because a service manager may insist on other settings.
+    /// Whether the agent has already restarted an outdated guard. It does so only once, because systemd may
+    /// start every new guard with settings that differ from the agent's.
     private var isRenewed = false
-    /// What waits for the next guard's first report.
+    /// A callback to run after the next guard has reported its state for the first time.
     private var afterWelcome: (() -> Void)?
     var onReport: ((GuardReport) -> Void)?
     var onLost: (() -> Void)?
 
-    /// - Parameter spawns: false where a service manager starts the guard.
+    /// - Parameter spawns: whether this agent starts the guard. It is false if systemd starts the guard.
     init(loop: EventLoop, program: GuardProgram, timeout: Duration, spawns: Bool) throws {
         self.loop = loop
         self.program = program
@@ -49,7 +55,10 @@ final class GuardKeeper {
 
     // MARK: what the node asks for
 
-    /// - Parameter timings: the cluster's, which may differ from those of the local settings.
+    /// Permits Postgres to run as the primary in the election term `epoch` until `deadline`, or extends that
+    /// permission. At the deadline the guard kills Postgres, or suspends it if `suspends` is true.
+    ///
+    /// - Parameter timings: the cluster's timings, which may differ from those in this node's configuration.
     func arm(epoch: Term, deadline: Instant, suspends: Bool, timings: Timings) {
         timeout = timings.demoteMargin
         let expiry: GuardRequest.Expiry =
@@ -68,7 +77,8 @@ final class GuardKeeper {
         ask(.kill)
     }
 
-    /// Asks the guard for its state, and continues once that is reported or the guard is lost.
+    /// Asks the guard for its state. `then` is called once the state has been reported to the node, or the
+    /// guard is lost.
     func refresh(_ then: @escaping () -> Void) {
         guard let link else { return then() }
         link.send(.state, timeout: timeout) { [weak self] result in
@@ -77,7 +87,9 @@ final class GuardKeeper {
         }
     }
 
-    /// Like `refresh`, but first replaces the idle guard if it would start another program.
+    /// Sets the path of the Postgres program, and calls `then` once the guard's state has been reported to
+    /// the node. If the guard was started with another path, it is restarted first, so Postgres must be
+    /// stopped in that case.
     func use(postgres: String, then: @escaping () -> Void) {
         guard postgres != program.postgres else { return refresh(then) }
         (program.postgres, isRenewed, afterWelcome, known) = (postgres, false, then, nil)
@@ -86,8 +98,8 @@ final class GuardKeeper {
         refresh(then)
     }
 
-    /// Disconnects and ends the guard, so that the next one starts by its unit as it is then. Postgres
-    /// must be stopped by now.
+    /// Disconnects from the guard and terminates it, so that the next guard starts from the then current
+    /// systemd unit. Postgres must already be stopped.
     func leave() {
         isLeaving = true
         if let pid = link?.guardProcess { Glibc.kill(pid, SIGTERM) }
@@ -114,8 +126,9 @@ final class GuardKeeper {
         }
     }
 
-    /// Takes the answer to the hello. A new guard knows nothing of a killed guard's Postgres, so its report
-    /// that no Postgres runs is passed on only when no orphan is left.
+    /// Handles the guard's answer to `hello`. A new guard does not know about Postgres processes that
+    /// survived a killed guard. So its report that Postgres is not running reaches the node only after all
+    /// such orphans have been killed.
     private func welcome(_ result: Result<GuardAnswer, GuardFailure>, on opened: GuardLink) {
         guard case .success(.done(let state)) = result, state.postmaster == nil else {
             if opened.guardProcess.map(sidecar.hasOtherSettings) == true {
@@ -147,8 +160,8 @@ final class GuardKeeper {
             absent: program.watchdog == nil ? ["--watchdog"] : [])
     }
 
-    /// Ends a guard that runs no Postgres if its binary or its settings are outdated. systemd or `startGuard`
-    /// starts the next one.
+    /// Terminates the guard if its binary or its settings are outdated, and returns whether it did. The guard
+    /// must not be running Postgres. systemd or `startGuard` then starts a new guard.
     private func renew(_ opened: GuardLink) -> Bool {
         guard !isRenewed, let process = opened.guardProcess else { return false }
         let isOld = ProcessTable.program(process)?.isReplaced == true
@@ -193,13 +206,14 @@ final class GuardKeeper {
             report(state)
         case .success(.refused(let state, let reason, let explanation)):
             if reason == "superseded" { return superseded() }
-            // A renewal may cross the news that the guard is disarmed, or has suspended Postgres.
+            // A renewal can be in flight while the guard withdraws the primary's permission or suspends
+            // Postgres. The refusal is then expected, and is not logged as a warning.
             let isCrossed =
                 if case .renew = request { reason == "unarmed" || state.isSuspended } else { false }
             let log = isCrossed ? Log.info : Log.warning
             log("the guard refuses \(request): \(explanation)", [("reason", reason)])
             report(state)
-        case .failure: break  // `lost` follows
+        case .failure: break  // The connection calls `lost` next, which handles the failure.
         }
     }
 
@@ -240,18 +254,22 @@ final class GuardKeeper {
     private func describe(_ exit: GuardState.Exit?) -> String {
         guard let exit else { return "not started yet" }
         if exit.code < 0 { return "signal \(-exit.code)" + starved }
-        // restart_after_crash is off: Postgres ends with the first process that it loses.
+        // Postgres runs with restart_after_crash off, so the postmaster exits with status 1 when any of its
+        // child processes crashes.
         let why = exit.code == 1 ? " (one of its processes crashed or was killed, or it could not start)" : ""
         return "exit status \(exit.code)\(why)" + starved
     }
 
+    /// A suffix for messages that says how many processes the OOM killer has terminated since Postgres
+    /// started; empty if there were none.
     private var starved: String {
         guard let before = killsBefore, let now = MemoryPressure.kills, now > before else { return "" }
         return "; meanwhile the kernel's OOM killer terminated \(now - before) of this machine's processes"
     }
 
-    /// Handles a guard that is gone or does not answer. Nothing else would fence Postgres in time, so the
-    /// agent kills it and proves it dead before it connects to another guard.
+    /// Handles a guard that has exited or does not answer. Without the guard, nothing would stop the primary
+    /// when its lease expires. So the agent kills Postgres, and confirms that no process is left, before it
+    /// connects to another guard.
     private func lost(_ failure: GuardFailure) {
         guard !isLeaving else { return }
         Log.error(
@@ -266,15 +284,17 @@ final class GuardKeeper {
         prove(.everything(mute: mute)) { [weak self] in self?.connect() }
     }
 
+    /// Which processes to kill.
     private enum Remains: Sendable {
-        /// The processes of a Postgres whose postmaster is dead. A living postmaster was started by somebody
-        /// else and is left alone; the guard refuses to start another beside it.
+        /// The Postgres processes whose postmaster has died. If a postmaster is still alive, somebody else
+        /// started it, and it is left alone. The guard refuses to start a second postmaster beside it.
         case orphans
-        /// All Postgres processes, and the guard itself if it runs and does not answer.
+        /// All Postgres processes. If `mute` is not nil, it identifies a guard that does not answer, which is
+        /// killed too.
         case everything(mute: ProcessTable.Entry?)
     }
 
-    /// Kills the remaining Postgres processes, retries until none is left, and then continues.
+    /// Kills the processes that `remains` selects, and retries until none is left. Then it calls `then`.
     private func prove(_ remains: Remains, _ then: @escaping () -> Void) {
         let directory = program.dataDirectory
         let again: (String) -> Void = { [weak self] reason in
@@ -291,7 +311,9 @@ final class GuardKeeper {
         } catch { again("\(error)") }
     }
 
-    /// - Returns: what is left, if anything is.
+    /// Kills the selected processes that work in the data directory. This function blocks.
+    ///
+    /// - Returns: an error message if some processes may have survived; nil otherwise.
     private static func clean(_ directory: String, _ remains: Remains) -> String? {
         if case .everything(let mute?) = remains,
             ProcessTable.entry(mute.pid)?.startTime == mute.startTime
@@ -314,7 +336,8 @@ final class GuardKeeper {
         } catch { return "\(error)" }
     }
 
-    /// postmaster.pid alone proves nothing: its number must be that of a process that works there.
+    /// Returns whether a postmaster is running in `directory`. The file postmaster.pid may be stale, so its
+    /// pid must belong to a live process that works in that directory.
     private static func hasLivingPostmaster(_ directory: String) throws -> Bool {
         guard let pid = PostmasterFile(in: directory)?.pid else { return false }
         return try ProcessTable.processes(inDirectory: directory).contains {

@@ -4,8 +4,9 @@ import Postgres
 import Proxy
 import Supervision
 
-/// Tells the proxy what it needs to bring a client's address to Postgres: whether the access rules ask for
-/// that, which proxy is beside a server, and the keys.
+/// Computes what the proxy needs in order to pass a client's real address on to Postgres. That is: whether
+/// the access rules depend on client addresses, which proxy runs on the same node as each server, and the
+/// keys that the proxies share.
 final class HopPlanner {
     private let node: any NodeView
     private let accepted: () -> Security?
@@ -14,27 +15,31 @@ final class HopPlanner {
     private var revisions: (committed: Int?, accepted: Int?)
     private var derived: (from: ClusterKeys, keys: [HopSettings.Key])?
 
-    /// - Parameter accepted: the security part of the newest document, committed or not.
+    /// - Parameter accepted: returns the newest security settings that this node has received from the Raft
+    ///   leader, whether or not they are committed.
     init(node: any NodeView, proxies: PeerProxies, accepted: @escaping () -> Security?) {
         (self.node, self.proxies, self.accepted) = (node, proxies, accepted)
         entry = node.configuration.postgresInstance.aliasEntry
     }
 
-    /// Whether the rules or the keys may have changed since the last call.
+    /// Returns whether the access rules or the keys may have changed since the last call.
     func takeChange() -> Bool {
         let before = revisions
         revisions = (node.document?.security?.revision, accepted()?.revision)
         return revisions != before
     }
 
-    /// The newest security part that needs addresses. One that is only accepted counts: the heartbeat that
-    /// opens a route brings it along, and the primary may have its rules in force by then.
+    /// The newest security settings whose access rules depend on client addresses; nil if there are none.
+    /// Settings that are not yet known to be committed count too. They can arrive in the same heartbeat that
+    /// announces the primary, which may already enforce those rules.
     private var security: Security? {
         [accepted(), node.document?.security].first { $0?.needsClientAddress == true } ?? nil
     }
 
-    /// - Parameter resolve: gives the addresses that the routes have.
-    /// - Returns: nil unless the access rules depend on addresses.
+    /// Returns the settings with which the proxy passes client addresses on, or nil if the access rules do
+    /// not depend on client addresses.
+    ///
+    /// - Parameter resolve: resolves a host and port to the same address that the proxy's routes use.
     func settings(resolve: (_ host: String, _ port: Int) -> SocketAddress?) -> HopSettings? {
         guard let document = node.document, let security else { return nil }
         let me = node.me
@@ -44,11 +49,13 @@ final class HopPlanner {
             entry: own == nil ? nil : entry, keys: keys(from: security.keys))
     }
 
-    /// Adds the member and the proxy of the server at `host` and `port`.
+    /// Adds to `route` the name of the member whose Postgres listens at `host` and `port`, and the address of
+    /// that member's proxy.
     func complete(_ route: inout ProxyRoute, host: String, port: Int, standby: Member?) {
         guard let document = node.document else { return }
         route.keepsAddresses = security != nil
-        // A member that is leaving may have the address of the one that replaces it.
+        // The expected member is tried first, because a member that is leaving may have the same address as
+        // its replacement.
         let likely = standby ?? document.primary.flatMap { document.member($0.member) }
         let isThere = { (member: Member) in member.address == host && member.postgresPort == port }
         guard

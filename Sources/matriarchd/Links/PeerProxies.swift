@@ -4,9 +4,11 @@ import Platform
 import Proxy
 import Supervision
 
-/// Knows where the other members' proxies listen. Each member sets its own port, so their agents are asked.
+/// Tracks the ports on which the other members' proxies listen. Each member configures its own port, so this
+/// class asks the members' agents.
 final class PeerProxies {
-    /// The interval between questions to a member. It is shorter for a primary that never answered.
+    /// The interval at which each member is asked for its port. A primary that has never answered is asked at
+    /// the shorter interval `retry`.
     private static let refresh = Duration.seconds(5)
     private static let retry = Duration.milliseconds(500)
 
@@ -20,9 +22,10 @@ final class PeerProxies {
         self.peers = peers
     }
 
-    /// Called with each route, which keeps the answers fresh.
+    /// Returns the addresses of the other members' proxies, and asks the members again where that is due. The
+    /// agent calls this for each routing update, which keeps the ports current.
     ///
-    /// - Returns: nil unless the primary's agent answers.
+    /// - Returns: nil if there is no primary, or if the primary's agent has not answered recently.
     func list() -> [(host: String, port: Int)]? {
         guard let document = node.document, let primary = document.primary?.member else { return nil }
         let (me, now) = (node.me, BootClock.now())
@@ -41,11 +44,13 @@ final class PeerProxies {
         return others.map { ($0.address, port(of: $0.id)) }.filter { $0.1 != 0 }
     }
 
-    /// The port of another member's proxy, or this node's until it has answered; 0 when it has none.
+    /// Returns the port of another member's proxy, or 0 if that member has no proxy. Until the member has
+    /// answered, its port is assumed to be the same as this node's.
     func port(of member: MemberID) -> Int { known[member]?.port ?? node.configuration.peerProxyPort }
 }
 
 extension Configuration {
-    /// The port on which this node's proxy accepts other proxies; 0 when it has none.
+    /// The port on which this node's proxy accepts connections from other proxies; 0 if the proxy is turned
+    /// off.
     var peerProxyPort: Int { [proxyPort, proxyReadonlyPort].first { $0 != 0 } ?? 0 }
 }

@@ -3,9 +3,10 @@ import Control
 import Platform
 import Supervision
 
-/// Asks `PeerRequests` of the members, this one among them, and answers those of the others.
+/// Sends the requests that `PeerRequests` lists to cluster members, including this member, and collects the
+/// answers. It also answers such requests from other members.
 final class PeerQuestions {
-    /// What the members have said, in the order of their names.
+    /// The members' answers to one request, sorted by member name.
     struct Answers<Value> {
         struct Answer {
             let member: MemberID
@@ -16,16 +17,19 @@ final class PeerQuestions {
         }
 
         var all: [Answer] = []
-        /// The asker must not take either kind for members that found nothing.
+        /// The names of the members that did not answer in time. The caller must not treat these members, or
+        /// those in `unreadable`, as having given an empty answer.
         var silent: [String] = []
+        /// The names of the members whose answer could not be decoded.
         var unreadable: [String] = []
 
         subscript(member: MemberID) -> Value? { all.first { $0.member == member }?.value }
     }
 
-    /// How long members that do not answer are waited for.
+    /// The default time to wait for the members' answers.
     static let timeout = Duration.seconds(1)
-    /// Events per member in one answer: keeps the frame within its limit.
+    /// The maximum number of events in one member's answer. It keeps the message within the size limit of a
+    /// frame between agents.
     static let eventLimit = 300
 
     private typealias Server<Question, Answer> = (Question, _ reply: @escaping (Answer) -> Void) -> Void
@@ -34,11 +38,13 @@ final class PeerQuestions {
     private let loop: EventLoop
     private let sender: EnvelopeSender
     private let journal: EventJournal
-    /// By the name of the request, for peers and for this member itself.
+    /// The handlers, by request name. `remote` serves other members and works on text. `local` serves this
+    /// member without encoding anything.
     private var servers: [String: (remote: Server<String, String>, local: Any)] = [:]
-    /// Answers what is no `PeerRequest`: the questions of proxies.
+    /// The handler for messages that are not a `PeerRequest`. Those are the questions that other agents
+    /// forward for their proxies.
     var serveOther: (_ text: String, _ reply: @escaping (String) -> Void) -> Void = { _, _ in }
-    /// The questions whose time is not over.
+    /// The callbacks for the requests that still await answers, by request ID.
     private var waiting: [UInt64: (MemberID, String) -> Void] = [:]
     private var next: UInt64 = 1
 
@@ -51,7 +57,7 @@ final class PeerQuestions {
 
     // MARK: Answering
 
-    /// A question that can't be read gets no answer.
+    /// Registers `server` as the handler for `request`. A question that can't be decoded gets no answer.
     func serve<Question, Answer>(
         _ request: PeerRequest<Question, Answer>,
         _ server: @escaping (Question, _ reply: @escaping (Answer) -> Void) -> Void
@@ -70,6 +76,7 @@ final class PeerQuestions {
         servers[request.name] = (remote, Local(server: server))
     }
 
+    /// Wraps the typed handler of a request, so that it can be stored as `Any`.
     private struct Local<Question, Answer> { let server: Server<Question, Answer> }
 
     func answer(_ id: UInt64, _ text: String, from asker: Sender, on channel: Channel?) {
@@ -85,7 +92,8 @@ final class PeerQuestions {
 
     // MARK: Asking
 
-    /// Asks these members. This member's own answer is waited for however long it takes.
+    /// Sends the question to `members`, and calls `done` when all have answered or timed out. The timeout
+    /// applies only to other members: this member's own answer is always awaited.
     func askAll<Question, Answer>(
         _ members: [MemberID], _ request: PeerRequest<Question, Answer>, _ question: Question,
         within timeout: Duration = timeout, _ done: @escaping (Answers<Answer>) -> Void
@@ -128,7 +136,8 @@ final class PeerQuestions {
         local.server(question) { take(.some($0), from: me) }
     }
 
-    /// Asks one member. The answer is nil when there is no such member, or none that can be read comes.
+    /// Sends the question to one member. `done` gets nil if `member` is nil, or if no readable answer arrives
+    /// in time.
     func ask<Question, Answer>(
         _ member: MemberID?, _ request: PeerRequest<Question, Answer>, _ question: Question,
         within timeout: Duration = timeout, _ done: @escaping (Answer?) -> Void
@@ -136,12 +145,12 @@ final class PeerQuestions {
         askAll(member.map { [$0] } ?? [], request, question, within: timeout) { done($0.all.first?.value) }
     }
 
-    /// Repeats a question about work that goes on at a member.
+    /// Sends a request repeatedly, to follow the progress of work on a member.
     ///
     /// - Parameters:
-    ///   - next: whom to ask this time, and what.
-    ///   - heard: gets each answer, and how many in a row were missing. It returns the pause before the next
-    ///     question, or nil to end.
+    ///   - next: returns the member to ask and the question for the next attempt.
+    ///   - heard: receives each answer (nil if none came) and the number of consecutive missing answers. It
+    ///     returns the delay before the next attempt, or nil to stop polling.
     func poll<Question, Answer>(
         _ request: PeerRequest<Question, Answer>, within timeout: Duration = timeout, silences: Int = 0,
         next: @escaping () -> (MemberID?, Question), heard: @escaping (Answer?, _ silences: Int) -> Duration?
@@ -164,7 +173,8 @@ final class PeerQuestions {
         }
     }
 
-    /// Asks a proxy's question of another member. `answered` is called only if the answer arrives in time.
+    /// Sends another member a question in the proxy's text format. `answered` is called only if the answer
+    /// arrives in time.
     func ask(_ member: MemberID, _ text: String, _ answered: @escaping (String) -> Void) {
         let id = newID()
         waiting[id] = { [unowned self] _, text in
@@ -188,7 +198,8 @@ final class PeerQuestions {
     }
 }
 
-/// A helper of the agent that works together with its like on the other members.
+/// The base class for components of the agent that exchange requests with the same component on other
+/// members.
 class PeerService {
     let node: any NodeView
     let loop: EventLoop

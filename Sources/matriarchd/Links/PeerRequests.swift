@@ -4,9 +4,11 @@ import Postgres
 import Proxy
 import Supervision
 
-/// A question that one agent asks another, and that decides nothing.
+/// A kind of request that one agent sends to another, outside the consensus protocol. No election or
+/// promotion depends on these requests.
 ///
-/// It travels as its name and the question: a `PeerText` as its text, all else and answers as JSON.
+/// On the wire, a request is its name followed by the question. A question that conforms to `PeerText` is
+/// sent as its `text`. Other questions, and all answers, are sent as JSON.
 struct PeerRequest<Question, Answer: Codable>: AnyPeerRequest {
     let name: String
     let types: [Any.Type]
@@ -29,7 +31,7 @@ struct PeerRequest<Question, Answer: Codable>: AnyPeerRequest {
     }
 }
 
-/// A question that has a form of its own on the wire.
+/// A question that defines its own text encoding for the wire, instead of being sent as JSON.
 protocol PeerText: SendableMetatype {
     init?(_ text: String)
     var text: String { get throws }
@@ -38,42 +40,51 @@ protocol PeerText: SendableMetatype {
 extension String: PeerText { var text: String { self } }
 extension SessionOrder: PeerText {}
 
+/// A `PeerRequest` without its generic parameters, so that all requests can be listed in one array.
 protocol AnyPeerRequest: Sendable {
     var name: String { get }
     var types: [Any.Type] { get }
 }
 
+/// All the requests that agents send to each other outside the consensus protocol.
 enum PeerRequests {
     static let events = PeerRequest<String, [LoggedEvent]>(text: "events")
-    /// The peer answers at once, so the question takes only the round trip.
+    /// Requests the peer's wall-clock time. The peer answers immediately, so the request takes only the
+    /// network round trip.
     static let clock = PeerRequest<String, ClockReading>(text: "clock")
     static let findings = PeerRequest<String, [Finding]>(text: "findings")
-    /// The peer's checks, perhaps after a round of its readiness probe.
+    /// Requests the results of the peer's checks. The question says whether the peer must first run its
+    /// readiness probe.
     static let checks = PeerRequest<String, [MemberCheck]>(text: "checks")
-    /// Whether the peer's Postgres accepts these settings.
+    /// Asks whether the peer's Postgres accepts the proposed settings.
     static let trial = PeerRequest<SettingsProposal, SettingsTrial>("trial")
-    /// The settings of the peer's Postgres.
+    /// Requests the configuration parameters of the peer's Postgres.
     static let settings = PeerRequest<String, [MemberSetting]?>(text: "settings")
-    /// Which unlogged relations a switchover from the peer's Postgres would reset.
+    /// Asks the primary which unlogged relations a switchover would empty.
     static let unlogged = PeerRequest<String, [String]?>(text: "unlogged")
-    /// Whether the peer's Postgres accepts these access rules.
+    /// Asks whether the peer's Postgres accepts the proposed access rules (pg_hba.conf).
     static let access = PeerRequest<AccessPolicy, AccessTrial>("access")
-    /// The sessions of the peer's Postgres, or the clients of its proxy.
+    /// Requests one page of the backends of the peer's Postgres, or of the clients of the peer's proxy.
     static let sessions = PeerRequest<String, SessionPage>(text: "sessions")
-    /// An order for the peer's proxy. The answer is nil when the proxy gives none.
+    /// Sends the peer's proxy a command about the client sessions that it moves to a new primary. The answer
+    /// is nil if the proxy does not respond.
     static let keptSessions = PeerRequest<SessionOrder, SessionTally?>(text: "kept-sessions")
     static let accounts = PeerRequest<AccountHandler.Step, AccountProgress>(text: "accounts")
     static let repository = PeerRequest<RepositoryTrial, RepositoryTrial.Outcome>("repository")
     static let backup = PeerRequest<BackupHandler.Question, BackupProgress?>(text: "backup")
-    /// Asks for a restore test by a ticket, or how far it has got.
+    /// Starts a restore test on the peer. Repeating the request with the same ticket returns the test's
+    /// progress.
     static let verify = PeerRequest<VerifyHandler.Ticket, VerifyNews>(text: "verify")
-    /// Has the primary archive its newest WAL.
+    /// Asks the primary to archive its newest WAL, in preparation for a restore.
     static let restore = PeerRequest<String, RestoreHandler.Answer>(text: "restore")
-    /// Asks a member to check a major upgrade, or for the result.
+    /// Starts the peer's checks for a major upgrade. Repeating the same request returns the result once it is
+    /// ready.
     static let upgradeCheck = PeerRequest<UpgradeHandler.Request, UpgradeHandler.Answer>("upgrade-check")
-    /// A piece of what the primary of a major upgrade has packed for the standbys.
+    /// Requests one chunk of the upgraded catalog files that the primary has packed for the standbys during a
+    /// major upgrade.
     static let upgradeFile = PeerRequest<CatalogArchivePiece, CatalogArchiveLink.Answer>("upgrade-file")
-    /// Whether the reserve of a major upgrade would serve after a rollback.
+    /// Asks the standby that was kept on the old version during a major upgrade whether its Postgres could
+    /// start after a rollback.
     static let rollback = PeerRequest<String, SettingsTrial>(text: "rollback")
 
     static let all: [any AnyPeerRequest] = [

@@ -3,25 +3,28 @@ import Platform
 import Postgres
 import Supervision
 
-/// Keeps the file of `SessionKeys` up to date while this node's proxy terminates TLS, and removes it
-/// otherwise.
+/// Maintains the file of private keys and certificates (`SessionKeys`) that this node's proxy needs to
+/// terminate TLS. The file is removed while the proxy does not terminate TLS.
 final class ProxyKeyWriter {
-    /// What the file depends on, besides the operator's own files.
+    /// The inputs that determine the key file's content, apart from the operator's own certificate files:
+    /// whether the proxy terminates TLS, and the revisions of the cluster's security settings.
     private struct Version: Equatable {
         let isOn: Bool
         let committed: Int?
         let accepted: Int?
     }
 
-    /// The servers reload their access rules a moment after the cluster has replaced them. Until then a
-    /// client may still need its certificate, so its TLS must pass through.
+    /// How long replaced access rules are still taken into account. Each Postgres server reloads its rules a
+    /// moment after the cluster has changed them. Until then the old rules may require a client certificate,
+    /// so the proxy must pass that client's TLS through unchanged.
     private static let ruleGrace = Duration.seconds(5)
 
     private let node: any NodeView
     private let loop: EventLoop
     private var newest: (document: ClusterDocument, accepted: Security?)?
     private var replaced: [(security: Security, until: Deadline)] = []
-    /// This is nil when the file must be written again in any case.
+    /// The inputs of the most recent write; nil if the file must be written even though the inputs are
+    /// unchanged.
     private var written: Version?
     private var isWriting = false
     private var waiting: [() -> Void] = []
@@ -30,9 +33,11 @@ final class ProxyKeyWriter {
 
     init(node: any NodeView, loop: EventLoop) { (self.node, self.loop) = (node, loop) }
 
-    /// The agent calls this after every step of the node.
+    /// Rewrites or removes the key file if the cluster's settings have changed. The agent calls this after
+    /// every event that the node handles.
     ///
-    /// - Parameter accepted: the security part of the newest document, committed or not.
+    /// - Parameter accepted: the newest security settings that this node has received from the Raft leader,
+    ///   whether or not they are committed.
     func follow(_ document: ClusterDocument?, accepted: Security?) {
         guard let document else { return }
         if let before = newest?.document.security, before.revision != document.security?.revision {
@@ -42,7 +47,7 @@ final class ProxyKeyWriter {
         writeIfOutdated()
     }
 
-    /// Writes the file again, because an operator's key may have changed on disk.
+    /// Rewrites the key file, because a key that the operator supplies may have changed on disk.
     func refresh(then done: @escaping () -> Void = {}) {
         guard newest != nil, written?.isOn != false else { return done() }
         written = nil

@@ -5,10 +5,11 @@ import Postgres
 import Proxy
 import Supervision
 
-/// Keeps the proxy running and sends it routes. The proxy is a separate process, so sessions outlive this
-/// agent.
+/// Keeps the proxy running, and sends it routes, which tell it to which server clients go and until when. The
+/// proxy is a separate process, so client sessions survive a restart of the agent.
 final class ProxyLink {
-    /// The backoff before a failed proxy is started again. It doubles up to the longest.
+    /// The initial delay before a failed proxy is started again. The delay doubles with each attempt, up to
+    /// `longestPause`.
     private static let shortestPause = Duration.seconds(1)
     private static let longestPause = Duration.seconds(30)
 
@@ -24,27 +25,28 @@ final class ProxyLink {
     private let pooler: Pooler?
     private var client: ProxyClient?
     private var isLeaving = false
-    /// The agent replaces the proxy only once, because a service manager may insist on other settings.
+    /// Whether the agent has already replaced an outdated proxy. It does so only once, because systemd may
+    /// start every new proxy with settings that differ from the agent's.
     private var isRenewed = false
     private var pause = shortestPause
     private var recheck: TimerID?
     private var newest: Route?
-    /// The standby for read-only sessions; nil when they go to the primary. Its route is renewed before it
-    /// expires.
+    /// The standby that receives read-only sessions; nil if they go to the primary. `routeReads` resends the
+    /// route to this standby before the route expires.
     private var standby: Member?
     private var standbySaidAt = Instant.distantPast
     private var addresses: [String: SocketAddress] = [:]
-    /// When each name was looked up last.
+    /// When each host name was last resolved.
     private var lookedUp: [String: Instant] = [:]
     private static let lookUpEvery = Duration.seconds(5)
-    /// How many answers in a row were without the address in use.
+    /// For each host name, the number of consecutive DNS answers that lacked the address in use.
     private var misses: [String: Int] = [:]
     private static let mostMisses = 3
-    /// Runs while the proxy owes an answer about its state.
+    /// The timer that detects a hanging proxy. It runs while a request for the proxy's state is unanswered.
     private var silence: TimerID?
     private static let hangSeconds = 10
     var hops: HopPlanner?
-    /// Answers what the proxy wants to know of the primary.
+    /// The handler for the proxy's questions about the primary.
     var onQuestion: ((ProxyQuestion, _ answer: @escaping (ProxyAnswer) -> Void) -> Void)?
 
     init(
@@ -69,7 +71,8 @@ final class ProxyLink {
             switch report {
             case .connected: self?.connected()
             case .lost(let reason): self?.lost(reason)
-            // Right after a switchover the former primary's last news of another is of an older epoch.
+            // An ignored route is normal right after a switchover, when the former primary's agent can still
+            // send a route of an older epoch (election term) than the proxy has seen.
             case .ignored(let reason): Log.info("the proxy ignored a routing update (\(reason))")
             case .refused(let reason): Log.error("the proxy refused this agent's connection: \(reason)")
             }
@@ -84,12 +87,14 @@ final class ProxyLink {
         guard sidecar.hasOtherSettings(process) else {
             guard ProcessTable.isOutdated(process) else { return }
             isRenewed = true
-            // The proxy re-executes with the binary and the libraries on disk, and keeps its sessions.
+            // On SIGUSR2 the proxy re-executes itself with the binary and the libraries on disk, and keeps
+            // its sessions.
             kill(process, SIGUSR2)
             return
         }
         isRenewed = true
-        // The proxy was started with older settings. systemd or this agent restarts it with the new ones.
+        // The proxy was started with outdated settings, so it is terminated. systemd or this agent then
+        // starts it with the new settings.
         Log.notice("restarting the proxy, because its settings have changed")
         kill(process, SIGTERM)
     }
@@ -100,8 +105,8 @@ final class ProxyLink {
         restartIfGone()
     }
 
-    /// Starts the proxy unless it runs, and checks again later, so that a proxy whose port was taken is
-    /// retried.
+    /// Starts the proxy unless the agent is connected to it. The check is repeated after a growing delay, so
+    /// that a proxy that found its port in use is started again.
     private func restartIfGone() {
         guard !isLeaving, recheck == nil, client?.isConnected != true else { return }
         recheck = loop.after(pause) { [weak self] in
@@ -112,12 +117,17 @@ final class ProxyLink {
         do { try sidecar.start() } catch { Log.error("the proxy can't be started: \(error)") }
     }
 
+    /// Sends the proxy the node's current route to the primary, and pauses or resumes the connection pooler
+    /// for a switchover.
+    ///
     /// - Parameters:
-    ///   - document: what the cluster has agreed on; this node's settings may say something else.
-    ///   - peerProxies: see `ProxyRoute.peerProxies`.
+    ///   - document: the cluster's committed state. Its values take precedence over this node's
+    ///     configuration.
+    ///   - peerProxies: the addresses of the other members' proxies; see `ProxyRoute.peerProxies`.
     func route(_ route: Route, _ document: ClusterDocument?, peerProxies: [(host: String, port: Int)]?) {
         self.peerProxies = peerProxies
-        // Any member may become the primary while the name server is silent.
+        // All data members' names are resolved in advance, because any of them may become the primary while
+        // the DNS server is unavailable.
         for member in document?.members ?? [] where member.kind == .data && lookedUp[member.address] == nil {
             _ = address(member.address, member.postgresPort)
         }
@@ -142,8 +152,8 @@ final class ProxyLink {
         client?.send(directive, for: purpose)
     }
 
-    /// A change of the rules or the keys must not wait for the next heartbeat: this node reports it as in
-    /// force.
+    /// Sends changed access rules or keys to the proxy immediately. Waiting for the next heartbeat would be
+    /// too late, because this node already reports the change as applied.
     private func followSecurity() {
         guard hops?.takeChange() == true else { return }
         client?.hopSettings = hops?.settings(resolve: address)
@@ -151,9 +161,10 @@ final class ProxyLink {
         if let newest { route(newest) }
     }
 
-    /// The agent calls this after every step of the node.
+    /// Routes read-only sessions to the standby `nearest`, or to the primary if `nearest` is nil. The agent
+    /// calls this after every event that the node handles.
     ///
-    /// - Parameter others: the other standbys, which also get cancel requests.
+    /// - Parameter others: the remaining standbys, to which the proxy also forwards cancel requests.
     func routeReads(to nearest: Member?, others: @autoclosure () -> [Member]) {
         followSecurity()
         let isRenewal = nearest?.address == standby?.address && nearest?.postgresPort == standby?.postgresPort
@@ -169,8 +180,9 @@ final class ProxyLink {
         send(.route(reads), for: .reads)
     }
 
-    /// How long sessions outlive their route. Readers are cut only when their server has been silent for
-    /// three times as long, so half of it brings them through the same outage.
+    /// Returns how long open sessions may continue after their route has expired. The proxy closes a
+    /// read-only session only when its server has been silent for three times the returned value. So half of
+    /// the grace period lets read-only sessions survive the same outage as writing sessions.
     private func grace(for purpose: ProxyPurpose) -> Duration {
         let grace = document?.sessionGrace ?? lease
         return purpose == .writes ? grace : max(lease, grace / 2)
@@ -212,8 +224,9 @@ final class ProxyLink {
         return .route(route)
     }
 
-    /// A numeric address at once, or a name's last known address. Names are resolved periodically, since a
-    /// machine may come back with another address.
+    /// Returns the socket address for `host` without blocking: a numeric address as it is, and for a host
+    /// name the last known address, if any. Names are resolved again periodically, because a machine may come
+    /// back with another address.
     private func address(_ host: String, _ port: Int) -> SocketAddress? {
         let port = UInt16(clamping: port)
         if let numeric = SocketAddress(host: host, port: port) { return numeric }
@@ -225,8 +238,8 @@ final class ProxyLink {
         return addresses[host]?.withPort(port) ?? resolver.known(host, port: port).first
     }
 
-    /// A name may stand for several addresses in any order, and an answer may lack some: the one in use stays
-    /// until several answers in a row are without it.
+    /// Handles a DNS answer for `host`. A name may have several addresses in any order, and an answer may
+    /// omit some. So the address in use is replaced only after several consecutive answers have lacked it.
     private func learn(_ found: [SocketAddress], of host: String) {
         guard let first = found.first else { return }
         if let known = addresses[host] {
@@ -238,11 +251,12 @@ final class ProxyLink {
         if let newest { route(newest) }
     }
 
-    /// Disconnects when the node stops, and ends a proxy that the agent started. A proxy under systemd goes
-    /// on serving unless its binary was replaced.
+    /// Disconnects from the proxy when the node stops, and terminates the proxy if the agent started it. A
+    /// proxy that systemd manages keeps serving clients, unless its binary has been replaced on disk.
     func leave() {
         isLeaving = true
-        // Nothing on this node could resume the pooler later, and its clients may go to another node.
+        // The connection pooler must not stay paused. Nothing on this node could resume it later, and its
+        // clients can still be served by another node.
         pooler?.release()
         let process = client?.proxyProcess
         client?.stop()
@@ -261,9 +275,12 @@ final class ProxyLink {
         }
     }
 
-    /// Kills a proxy that hangs, so that it is started again. It stalls its clients, and beside the primary
-    /// all clients whose address the rules need. The seconds are counted one by one, since a machine that
-    /// stood still has not seen the proxy be silent.
+    /// Kills the proxy if it does not answer within `seconds`, so that it is restarted. A hanging proxy
+    /// stalls its own clients. On the primary's node it stalls all clients if the access rules depend on
+    /// client addresses.
+    ///
+    /// The wait uses a series of one-second timers, so that time during which the whole machine was paused
+    /// does not count against the proxy.
     private func awaitAnswer(seconds: Int) {
         silence = loop.after(.seconds(1)) { [weak self] in
             guard let self else { return }

@@ -3,20 +3,22 @@ import Postgres
 import Proxy
 import Supervision
 
-/// Answers the proxies' questions about the primary, or forwards them to the primary's agent.
+/// Answers the questions that proxies ask about the primary, such as whether a commit has been replicated. On
+/// any other member, it forwards the questions to the primary's agent.
 final class ProxyQuestionHandler: PeerService {
     private let writeProbe: WriteProbe
     private let keys: ProxyKeyWriter
     private let clients: ClientFinder
     private let audit: CancelAudit
     let barrier: ListenerBarrier
-    /// The callers that wait for a commit that began after they asked. Once it is done, all earlier WAL is
-    /// replicated.
+    /// The callers that wait until everything committed before `since` is replicated. The proof is a commit
+    /// of the write probe that began after `since`: once that commit completes, the synchronous standbys have
+    /// all earlier WAL.
     private var waiting: [(since: Instant, answer: (ProxyAnswer) -> Void)] = []
     private static let waitingLimit = 1000
-    /// Commits count as stalled when the write probe takes longer.
+    /// How long the write probe (the agent's test commit) may take before commits count as stalled.
     private var stall: Duration { (usualCommit * 4).clamped(to: .milliseconds(100)...(.seconds(1))) }
-    /// A running mean of the write probe's times.
+    /// A moving average of the duration of the write probe's commits.
     private var usualCommit = Duration.zero
 
     init(
@@ -34,7 +36,8 @@ final class ProxyQuestionHandler: PeerService {
         }
     }
 
-    /// Takes a question from this node's proxy, which asks again if it gets no answer.
+    /// Handles a question from this node's proxy. A question may go unanswered, because the proxy then asks
+    /// again.
     func ask(_ question: ProxyQuestion, _ answer: @escaping (ProxyAnswer) -> Void) {
         if question.subject == .keys { return keys.refresh { answer(.written) } }
         guard let primary = node.document?.primary?.member else { return }
@@ -44,7 +47,8 @@ final class ProxyQuestionHandler: PeerService {
         }
     }
 
-    /// Answers as the primary's agent. An agent that does not serve the question's epoch gives no answer.
+    /// Answers a question as the primary's agent. Each question names a primary by its epoch (the election
+    /// term of its promotion), and gets no answer if this node is not that primary.
     func answer(_ question: ProxyQuestion, _ answer: @escaping (ProxyAnswer) -> Void) {
         guard mayAnswer(question), let durability = node.document?.durability
         else { return }
@@ -67,7 +71,8 @@ final class ProxyQuestionHandler: PeerService {
             guard let document = node.document, document.keepsSessions || document.terminatesTLS else {
                 return answer(.admission(historyEnd: nil, verifier: nil))
             }
-            // The session itself finds out whether this primary has crashed since.
+            // If the session began in the current epoch, no promotion can have cut off its WAL. The proxy's
+            // session code itself detects whether this primary has crashed since.
             let end = since == question.epoch ? .max : document.historyEnd(of: since)?.bytes
             clients.findVerifier(of: role) { keys in
                 answer(.admission(historyEnd: end, verifier: keys.flatMap { Verifier($0) }))
@@ -86,8 +91,10 @@ final class ProxyQuestionHandler: PeerService {
 
     private func mayAnswer(_ question: ProxyQuestion) -> Bool {
         if question.subject == .port || node.servedEpoch == question.epoch { return true }
-        // Statements still run during a drain, so cancels must find them, and they may wait for a parked
-        // session. Commits still wait for the standbys then, so a write probe proves as much as before.
+        // Some questions must also be answered during a drain, when the primary lets open transactions finish
+        // before it stops. Cancel requests must still find the running statements. Those statements may wait
+        // for a session that the proxy has disconnected from Postgres and must log in again. Commits still
+        // wait for the standbys, so a write probe still proves replication.
         switch question.subject {
         case .client, .admission: break
         case .copies where node.isDraining: break
@@ -97,7 +104,8 @@ final class ProxyQuestionHandler: PeerService {
         return document.primary?.member == node.me && document.currentLineage?.epoch == question.epoch
     }
 
-    /// During a drain the write probe runs only while a held reply waits for it.
+    /// Whether the write probe must run although the primary is draining its sessions before a stop. That is
+    /// the case only while a proxy withholds a reply until replication is confirmed.
     var wantsProbeInDrain: Bool { !waiting.isEmpty && node.isDraining }
 
     private func awaitReplication(_ answer: @escaping (ProxyAnswer) -> Void) {
@@ -107,7 +115,8 @@ final class ProxyQuestionHandler: PeerService {
         writeProbe.thread.wake()
     }
 
-    /// Tells within `stall` whether all that is committed by now is replicated.
+    /// Calls `done` with true once everything committed so far is replicated, or with false if that takes
+    /// longer than `stall`.
     private func checkReplication(_ done: @escaping (Bool) -> Void) {
         let now = BootClock.now()
         if let oldest = waiting.first, now - oldest.since > stall { return done(false) }
@@ -116,9 +125,10 @@ final class ProxyQuestionHandler: PeerService {
         loop.at(now + stall) { untold.take()?(false) }
     }
 
-    /// Notes that a commit that began at `began` is done, and so has reached the synchronous standbys.
+    /// Handles a completed commit of the write probe that began at `began`. The commit has reached the
+    /// synchronous standbys, so all callers that asked before `began` are answered.
     func committed(began: Instant) {
-        // One long stall says little of the next commit.
+        // The duration is capped at `stall`, so that one long stall does not distort the average.
         usualCommit += (min(began.elapsed, stall) - usualCommit) / 4
         let copied = waiting.filter { $0.since <= began }
         waiting.removeAll { $0.since <= began }

@@ -1,16 +1,18 @@
 import Platform
 
-/// Notifies systemd from a worker thread, because a frozen systemd blocks the sender.
+/// Sends notifications to systemd from a worker thread, because sending blocks while systemd is frozen.
 ///
-/// All methods MUST be called on the loop's thread.
+/// All methods must be called on the event loop's thread.
 final class ServiceManager {
     private let worker: WorkerThread
     private let send: @Sendable (String) -> Void
-    /// The unsent assignments, as `NAME=value`. A newer one replaces an unsent one of the same name.
+    /// The notifications that have not been sent yet, each as `NAME=value`. A new notification replaces an
+    /// unsent one with the same name.
     private var waiting: [String] = []
     private var isSending = false
 
-    /// - Parameter send: may block for any time.
+    /// - Parameter send: delivers a message to systemd. It runs on the worker thread, and may block
+    ///   indefinitely.
     init(loop: EventLoop, send: @escaping @Sendable (String) -> Void = { Systemd.notify($0) })
         throws(SystemError)
     {
@@ -34,7 +36,7 @@ final class ServiceManager {
             self?.isSending = false
             self?.sendWaiting()
         }
-        // Only one job is submitted at a time, so the worker never refuses it.
+        // The submission can't fail for a full queue, because only one job is submitted at a time.
         guard (try? worker.submit({ send(message) }, then: goOn)) != nil else { return }
         isSending = true
         waiting = []

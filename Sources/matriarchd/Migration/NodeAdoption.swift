@@ -6,16 +6,21 @@ import Platform
 import Postgres
 import Supervision
 
-/// `matriarchd --adopt`. For a copy of a member's data it also sees to it that this node has nothing left
-/// with which it could reach the origin, or be taken for one of its members.
+/// Implements `matriarchd --adopt`, which puts an existing Postgres data directory under Matriarch's control.
+///
+/// If the directory is a copy of a member's data, the adoption also isolates this node from the original
+/// cluster. The node must neither connect to that cluster nor be mistaken for one of its members.
 struct NodeAdoption {
     let configuration: Configuration
     let directory: String
-    /// Nothing is changed.
+    /// Whether this is a dry run, which changes nothing.
     let isCheck: Bool
     let mayStop: Bool
 
-    /// - Returns: also whether the obstacle is one that an edit of this node's settings removes.
+    /// Checks the data directory and, unless this is a dry run, adopts it.
+    ///
+    /// - Returns: the report, and in `isMisset` whether a failure can be fixed by editing this node's
+    ///   settings.
     func run() -> (report: AdoptionReport, isMisset: Bool) {
         let bootstraps = configuration.bootstrapExpect == 1
         guard configuration.nodeKind == .data else {
@@ -64,7 +69,7 @@ struct NodeAdoption {
         terms.isReplicationPasswordGiven =
             configuration.replicationPassword != nil
             || configuration.replicationPasswordFile.map(Files.exists) == true
-        // A password file that can't be read is among the problems of the start.
+        // An unreadable password file is ignored here, because `Configuration.startProblems` reports it.
         if configuration.operatorPassword != nil
             || configuration.operatorPasswordFile.map(Files.exists) == true
         {
@@ -73,7 +78,8 @@ struct NodeAdoption {
         return terms
     }
 
-    /// What would keep the agent from starting once the old Postgres is gone.
+    /// Returns the problems that would keep the agent from starting after the adoption has stopped the old
+    /// Postgres.
     private func obstacles(to adoption: Adoption) -> [String] {
         var found: [String] = []
         if !adoption.isStandby {
@@ -101,7 +107,9 @@ struct NodeAdoption {
         return found + moved.startProblems()
     }
 
-    /// Whatever holds these ports may be stopped together with the old Postgres, so they are no obstacle.
+    /// Returns a note for each of Matriarch's ports that is in use, except `occupied`, the port of the old
+    /// Postgres. These ports do not block the adoption, because the programs that hold them may be stopped
+    /// together with the old Postgres.
     private func portNotes(beside occupied: Int?) -> [String] {
         let ports = [
             ("postgres_port", configuration.postgresPort), ("proxy_port", configuration.proxyPort),
@@ -160,7 +168,8 @@ struct NodeAdoption {
 
     private func checkSecret(_ origin: CopyOrigin, _ state: CopiedState?) throws {
         let path = configuration.clusterSecretPath
-        // The secret in a copied state directory is set aside with it.
+        // A secret file in a copied state directory needs no check, because `setAside` moves it away with the
+        // rest of that state.
         guard Files.exists(path), state == nil || configuration.clusterSecretFile != nil else { return }
         let secret = try ClusterSecret.load(path)
         let rotated = state?.document?.security?.secret
@@ -186,7 +195,8 @@ struct NodeAdoption {
         ]
     }
 
-    /// Creates the secret where the agent would keep it.
+    /// Creates a new cluster secret at the default path if this node needs one. Returns notes for the
+    /// operator about the secret or the CA.
     private func secretNotes(_ origin: CopyOrigin) throws -> [String] {
         let path = configuration.clusterSecretPath
         if configuration.tlsCAFile != nil {

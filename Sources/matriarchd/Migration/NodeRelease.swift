@@ -6,19 +6,22 @@ import Platform
 import Postgres
 import Supervision
 
-/// Takes Matriarch off this node: it ends guard and proxy, makes the data plain, and sets the state aside.
+/// Releases this node from Matriarch's control. The release terminates the guard and the proxy, converts the
+/// data directory for use with plain Postgres, and renames the agent's state files.
 ///
-/// The caller holds the lock of the state directory. Each step may be repeated.
+/// The caller must hold the lock of the state directory. Each step can safely be repeated after a crash.
 struct NodeRelease {
     let configuration: Configuration
 
     private var instance: PostgresInstance { configuration.postgresInstance }
 
-    /// The guard takes up to a minute to stop a Postgres that it still runs.
+    /// How long to wait for the guard to exit. The guard takes up to a minute to stop a Postgres that is
+    /// still running.
     private static let guardTimeout = Duration.seconds(75)
     private static let proxyTimeout = Duration.seconds(3)
 
-    /// Nil on a node without data.
+    /// Returns what the conversion to plain Postgres needs to know about this member, or nil if the node has
+    /// no data.
     func member(of document: ClusterDocument) -> ReleasedMember? {
         guard configuration.nodeKind == .data, instance.hasData else { return nil }
         var member = ReleasedMember(
@@ -33,16 +36,17 @@ struct NodeRelease {
         return member
     }
 
-    /// From here on the node is released, whatever fails afterwards.
+    /// Begins the release by writing the marker file (`ReleaseMark`). From then on the node counts as
+    /// released, even if a later step fails.
     func begin(_ document: ClusterDocument) throws {
         try instance.forgetRelease()
         let kept = member(of: document).map { ReleasedData($0).unusedKeepingPlace }
         try ReleaseMark(document: document, kept: kept).write(configuration)
     }
 
-    /// Does what is left of a release that has begun.
+    /// Performs the remaining steps of a release that `begin` has started.
     ///
-    /// - Returns: what the operator must know, and what to type.
+    /// - Returns: lines for the operator, with notes and the commands to run next.
     func finish() throws -> [String] {
         guard var mark = try ReleaseMark.read(configuration) else {
             return try ["\(configuration.nodeName) is released"] + instance.releaseNotes()
@@ -88,7 +92,8 @@ struct NodeRelease {
             ]
     }
 
-    /// `adopt` takes only a node without a state.
+    /// Renames the state files to `*.released`, because `matriarch adopt` accepts only a node that has no
+    /// state files.
     private func setStateAside() throws {
         let promise = configuration.runtimeDirectory + "/promise.json"
         if Files.exists(promise) { try Files.removeDurably(promise) }
@@ -104,7 +109,8 @@ struct NodeRelease {
         Self.listener(GuardProgram.socketPath(runtimeDirectory: configuration.runtimeDirectory))
     }
 
-    /// systemd starts both again, and then they find the mark and exit for good.
+    /// Terminates the proxy and the guard. systemd restarts both, but they then find the release's marker
+    /// file and exit permanently.
     private func endSidecars() throws {
         let proxy = Self.listener(configuration.runtimeDirectory + "/proxy.sock")
         for (entry, timeout) in [(proxy, Self.proxyTimeout), (guardProcess, Self.guardTimeout)] {
@@ -122,7 +128,8 @@ struct NodeRelease {
 
     // MARK: afterwards
 
-    /// Why the agent does not start, and how to come back.
+    /// The error message of an agent that refuses to start on a released node. It says how to put the node
+    /// under Matriarch's control again.
     var refusal: String {
         let mark = ReleaseMark.path(configuration)
         let data = instance.dataDirectory.shellWord
@@ -134,7 +141,7 @@ struct NodeRelease {
             + "disable matriarchd`. To use Matriarch again, \(way)"
     }
 
-    /// Removes the marks of a release, once the data is adopted again.
+    /// Removes the marker files of an earlier release, if the data directory has been adopted again.
     func forget() throws {
         guard configuration.stateSlots.isEmpty, instance.hasAdoptedData else { return }
         try instance.forgetRelease()

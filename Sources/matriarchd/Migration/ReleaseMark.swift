@@ -4,14 +4,17 @@ import Migration
 import Platform
 import Supervision
 
-/// The file in the state directory that says that this node is released, or is being released. It is written
-/// before the first change, and no agent, guard or proxy runs while it counts.
+/// The marker file in the state directory that records that this node has been released from Matriarch's
+/// control, or is being released. The file is written before the release changes anything else. The agent,
+/// the guard and the proxy then refuse to run until the data is adopted again.
 struct ReleaseMark: Codable {
-    /// All that the release needs of the state; nil once the data is plain.
+    /// The cluster's final shared state, which is all that the release needs from the state files. It is nil
+    /// once the data directory has been converted for plain Postgres.
     var document: ClusterDocument?
-    /// The directory for the previous files; nil on a node without data.
+    /// The directory in which the release saves the files that it replaces; nil on a node without data.
     var kept: String?
-    /// What the operator is told; nil until the data is plain.
+    /// The lines to print for the operator; nil until the data directory has been converted for plain
+    /// Postgres.
     var lines: [String]?
 
     static func path(_ configuration: Configuration) -> String { configuration.stateDirectory + "/released" }
@@ -33,12 +36,13 @@ struct ReleaseMark: Codable {
 }
 
 extension Configuration {
+    /// The paths of those of the agent's two state files that exist.
     var stateSlots: [String] {
         ["state.a", "state.b"].map { "\(stateDirectory)/\($0)" }.filter(Files.exists)
     }
 
-    /// True from the beginning of a release until `adopt`. The data says so too, in case the state directory
-    /// is gone.
+    /// Whether a release of this node has begun, and the data has not been adopted again since. The data
+    /// directory has a marker too, so that the release is still detected if the state directory is lost.
     var isReleased: Bool {
         let isMarked = Files.exists(ReleaseMark.path(self))
         guard stateSlots.isEmpty else { return isMarked }

@@ -7,10 +7,11 @@ import Migration
 import Platform
 import Supervision
 
-/// `matriarchd --release`: releases this node by its state file, while no agent runs.
+/// Implements `matriarchd --release`, which releases this node from Matriarch's control while no agent is
+/// running. It takes the cluster's state from the node's state files.
 ///
-/// It exits with 75 while an agent runs. Where the cluster has not agreed to the release and `--yes` is
-/// missing, it prints what it would do and exits with 64.
+/// The program exits with 75 if an agent is running. If the cluster has not committed a release and `--yes`
+/// is not given, the program prints what it would do and exits with 64.
 struct ReleaseProgram {
     let configuration: Configuration
     let modifiers: Set<AgentArguments.Modifier>
@@ -27,7 +28,8 @@ struct ReleaseProgram {
 
     private func lockAndRelease() throws -> ExitCode {
         let directory = configuration.stateDirectory
-        // Root would leave files that Postgres can't read.
+        // The release must run as the owner of the directories. If root ran it, Postgres could not read the
+        // new files.
         let owners = [directory, configuration.dataDirectory].compactMap { try? Files.owner(of: $0).uid }
         let isShutOut = access(directory, R_OK) != 0 && errno == EACCES
         guard geteuid() != 0, !isShutOut, owners.allSatisfy({ $0 == geteuid() }) else {

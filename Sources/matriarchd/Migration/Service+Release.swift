@@ -2,19 +2,23 @@ import Config
 import Platform
 import Supervision
 
-/// The agent's last work in a released cluster, and its start on a released node.
+/// Handles `matriarch release`, which takes a cluster out of Matriarch's control, in the agent's process: the
+/// final steps before the agent exits, and a later start on the released node.
 extension Service {
-    /// The loop has ended, and Postgres is stopped.
+    /// Converts this node to plain Postgres, and returns the exit code. The event loop must have ended, and
+    /// Postgres must be stopped.
     func release(_ document: ClusterDocument, _ agent: Agent) -> Int32 {
-        // This also ends the watchdog, which nothing feeds any more.
+        // This notification also turns off systemd's watchdog, which gets no keep-alive messages now that the
+        // event loop has ended.
         Systemd.notify("STOPPING=1")
         agent.states.close()
         return finishRelease { try $0.begin(document) }
     }
 
-    /// Finishes a release that a crash has interrupted.
+    /// Finishes a release that a crash has interrupted, and returns the exit code.
     ///
-    /// - Throws: why no agent runs here, when the release is complete.
+    /// - Throws: if the release is already complete, an error that explains why the agent does not run on
+    ///   this node.
     func resumeRelease() throws -> Int32 {
         guard !configuration.stateSlots.isEmpty else {
             throw StartError(NodeRelease(configuration: configuration).refusal)
@@ -22,7 +26,8 @@ extension Service {
         let directory = try StateDirectory(
             path: configuration.stateDirectory, runtime: configuration.runtimeDirectory)
         let code = withExtendedLifetime(directory) { finishRelease { _ in } }
-        // systemd takes an exit without this for a failure, and would start the agent again.
+        // If the agent exited without sending READY=1, systemd would count the start as failed and start the
+        // agent again.
         if code == 0 { Systemd.notify("READY=1") }
         return code
     }

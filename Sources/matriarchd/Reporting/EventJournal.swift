@@ -3,16 +3,17 @@ import FoundationEssentials
 import Platform
 import Supervision
 
-/// Keeps this node's events for `matriarch events`: the newest in memory, and all in two rotating files.
+/// Stores this node's events for `matriarch events`. The newest events are kept in memory, and every event is
+/// appended to a file that is rotated once it is full. One older file is kept.
 final class EventJournal {
     static let memoryLimit = 1000
-    /// The limit of `peer-refused` events in memory, so that a peer that is refused repeatedly does not push
-    /// out the rest.
+    /// The maximum number of `peer-refused` events in memory. The limit keeps a peer that is refused again
+    /// and again from displacing all other events.
     private static let refusalLimit = 100
     static let fileLimit = 1 << 20
 
     private(set) var newest: [LoggedEvent] = []
-    /// Called with each event as it happens, for `events --follow`.
+    /// A callback that receives each new event, for `matriarch events --follow`.
     var onEvent: ((LoggedEvent) -> Void)?
     let path: String
     private let worker: WorkerThread
@@ -80,7 +81,7 @@ final class EventJournal {
     }
 }
 
-/// Formats a number with one decimal, without the formatters of Foundation.
+/// Formats a number with one decimal place, without using Foundation's formatters.
 func tenths(_ value: Double) -> String {
     let scaled = Int64((value * 10).rounded())
     return "\(scaled / 10).\(abs(scaled) % 10)"

@@ -4,8 +4,8 @@ import Control
 import Platform
 import Supervision
 
-/// Reports cluster-wide settings whose local value differs from the cluster's. The local value counts only at
-/// bootstrap.
+/// Finds cluster-wide settings whose value in this node's configuration differs from the cluster's value. The
+/// operator is told, because the local value is used only at bootstrap and is ignored afterwards.
 struct LocalDifferences {
     struct Difference: Equatable {
         let level: EventRecord.Level
@@ -13,19 +13,22 @@ struct LocalDifferences {
     }
 
     private let configuration: Configuration
-    /// The credentials as read at the start; generated where none were configured.
+    /// The credentials from this node's configuration, as read at the agent's start. A password that is not
+    /// configured has a random value here.
     private let local: Credentials
     private var lastCompared: ClusterValues?
     private var told: [Difference] = []
-    /// A password that was rotated differs from its file on purpose, which needs no report.
+    /// Whether the replication password has been rotated. The configured password is then expected to differ
+    /// from the cluster's, so the difference is not reported.
     private var isReplicationRotated: Bool
 
-    /// The values of the committed document that are compared.
+    /// The values from the cluster's committed state that are compared with the local configuration.
     private struct ClusterValues: Hashable {
         var primaryRegion: String
-        /// This node's region while it is primary. A replica's region follows its configuration.
+        /// The region that the cluster has on record for this node while it is the primary. It is nil
+        /// otherwise, because the recorded region of a standby follows the standby's configuration.
         var region: String?
-        /// This node's configuration with the cluster's shared settings.
+        /// This node's configuration, with the cluster-wide settings replaced by the cluster's values.
         var shared: Configuration
         var credentials: Credentials
     }
@@ -36,7 +39,7 @@ struct LocalDifferences {
         self.local = local
     }
 
-    /// One sentence for each setting that has come to differ since the last call.
+    /// Returns a message for each difference that is new since the last call.
     mutating func news(_ document: ClusterDocument) -> [Difference] {
         let me = document.member(MemberID(configuration.nodeName))
         let now = ClusterValues(
@@ -53,25 +56,29 @@ struct LocalDifferences {
         }
         lastCompared = now
         var cluster = now.shared
-        // A single member that is configured for another region takes the primary region along.
+        // If the only member is configured for another region, the primary region moves with that member. So
+        // the regions are not compared in that case.
         if document.members.count > 1 || me?.region == configuration.region {
             cluster.primaryRegion = now.primaryRegion
             if let region = now.region { cluster.region = region }
         }
-        // `auto` turns into `quorum` by itself, which is no difference.
+        // The mode `auto` changes to `quorum` automatically, so that pair of values is not reported as a
+        // difference.
         if configuration.synchronousMode == .auto, cluster.synchronousMode == .quorum {
             cluster.synchronousMode = .auto
         }
         cluster.operatorRole = now.credentials.operatorRole
         cluster.adminRole = now.credentials.adminRole
         cluster.replicationRole = now.credentials.replicationRole
-        // A default that differs is not reported, except for this node's region.
+        // Only settings that the operator has set explicitly are reported. The exception is `region`, which
+        // is reported even if it has its default value.
         let changes = configuration.changes(to: cluster).filter {
             configuration.isSet($0.key) || $0.key == "region"
         }
         let values = changes.map { change in
             let place = "\(configuration.origin(of: change.key))"
-            // A shared setting differs after each `config set`, as it should.
+            // A setting that `matriarch config set` can change is expected to differ after such a change, so
+            // it gets a notice instead of a warning.
             return Difference(
                 level: SharedSetting(rawValue: change.key) == nil ? .warning : .notice,
                 text: "\(change.key) = '\(change.old)' (\(place)) is ignored: the cluster has "

@@ -4,22 +4,23 @@ import Platform
 import Postgres
 import Supervision
 
-/// Samples the machine and Postgres periodically for checks and metrics. HTTP requests are answered from the
-/// last sample.
+/// Samples the machine and Postgres periodically, for health checks and metrics. HTTP requests are answered
+/// from the latest sample.
 final class Sampling: Sendable {
     private let sampler: StatisticsSampler
     private let published: Published<PostgresStatistics?>
-    /// The last answer to `ReadinessProbe.trigger`.
+    /// The latest result of the query `ReadinessProbe.trigger`. A change of the result means that the
+    /// readiness checks should run again.
     let readinessTrigger = Published<String?>(nil)
 
-    /// The last statistics of Postgres; nil while it can't be queried.
+    /// The latest statistics of Postgres; nil while Postgres can't be queried.
     var statistics: PostgresStatistics? {
         var last = published.value
         last?.onScrape = { [sampler] in sampler.noteReader() }
         return last
     }
 
-    /// - Parameter tell: called on the sampler's thread with each sample.
+    /// - Parameter tell: receives each sample. It is called on the sampler's thread.
     init(
         _ configuration: Configuration, poller: PostgresPoller,
         tell: @escaping @Sendable (CheckSample) -> Void

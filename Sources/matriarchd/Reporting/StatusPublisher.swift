@@ -19,9 +19,11 @@ extension HTTPReport.ProxyFigures {
     }
 }
 
-/// Turns the node's view into the one immutable report that checks, `status` and the page are answered from.
+/// Publishes the node's state as an immutable `HTTPReport`. The HTTP server answers health checks, status
+/// requests and the web status page from the latest report.
 final class StatusPublisher {
-    /// A report is published at most this many times per lease, unless its `Outline` changes.
+    /// The maximum number of reports per lease duration. A change of the values in `Outline` is published
+    /// immediately, regardless of this limit.
     private static let partsOfLease: Int64 = 10
     private static let eventLimit = 200
 
@@ -34,16 +36,17 @@ final class StatusPublisher {
     private var probes: HTTPReport.ProbeSilence?
     /// The proxy's last reported state; nil while there is no proxy.
     var proxy: ProxyState?
-    /// The progress of a clone to this node; nil while there is none.
+    /// The progress of copying a data directory to this node; nil while no clone is running.
     var copied: TransferProgress?
     private var events: [LoggedEvent] = []
-    /// The other members' events, as last gathered.
+    /// The other members' events, as they were last fetched.
     private var heard: [LoggedEvent] = []
     private var shown: [any ShownEvent] = []
     private var news: @Sendable () -> [any ShownEvent] = { [] }
-    /// Called from any thread while somebody looks at the page.
+    /// A callback that the HTTP server calls, on any thread, while somebody views the web status page.
     var onLook: (@Sendable () -> Void)?
-    /// Called once, when a report is published that no check fails for lack of knowledge.
+    /// A callback that is called once, when the starting agent knows enough to answer health checks
+    /// correctly.
     var onInformed: (() -> Void)?
     private var inherited: (handover: Handover, at: Instant)?
     private let port: UInt16
@@ -72,16 +75,18 @@ final class StatusPublisher {
         published.value = report
         tell(status)
         guard let informed = onInformed, !node.isInspecting else { return }
-        // Only a Postgres that was found running is a standby this early.
+        // A standby can be running this soon after the agent's start only if its Postgres survived the
+        // agent's restart. Health checks then wait until its replication lag is known.
         if report.role == .replica, report.lagBytes == nil { return }
         onInformed = nil
         informed()
     }
 
-    /// Takes what the previous agent knew. It counts for one lease, or until the primary is heard.
+    /// Stores the replication lag that the previous agent passed on when it re-executed itself. That value is
+    /// reported for at most one lease duration, until the current lag is known.
     func inherit(_ handover: Handover) { inherited = (handover, BootClock.now()) }
 
-    /// Counts how this node came to take writes.
+    /// Updates the takeover metrics if `event` records that this node has begun to accept writes.
     func note(_ event: EventRecord) {
         guard event.isOf(.open) else { return }
         takeovers.count(
@@ -89,14 +94,14 @@ final class StatusPublisher {
             phases: event.phases.map { ($0.name, $0.milliseconds) })
     }
 
-    /// Takes the newest events of this node.
+    /// Stores this node's newest events for the following reports.
     func show(_ newest: [LoggedEvent]) {
         events = newest.suffix(StatusPublisher.eventLimit)
         shown = events
         tellNews()
     }
 
-    /// Takes the gathered events of all members.
+    /// Stores the other members' events from `all`, and updates the event history in the published report.
     func hear(_ all: [LoggedEvent]) {
         let me = published.value.status.node
         heard = all.filter { $0.node != me }.suffix(StatusPublisher.eventLimit)
@@ -104,7 +109,8 @@ final class StatusPublisher {
         published.value.news = news
     }
 
-    /// Folding takes milliseconds, which a failover must not spend at each of its events.
+    /// Prepares the event history for the status page. The history is merged and summarized only when it is
+    /// first read, because that takes milliseconds, which would slow a failover down at each of its events.
     private func tellNews() {
         let folded = Published<[any ShownEvent]?>(nil)
         news = { [histories = [events, heard]] in
@@ -131,7 +137,8 @@ final class StatusPublisher {
             disk: Double(health.storageSilence.milliseconds) / 1000)
     }
 
-    /// The facts that are published at once when they change. They are cheap to read after each step.
+    /// The values whose change triggers an immediate report. They are cheap enough to read after every event
+    /// that the node handles.
     private struct Outline: Hashable {
         var primary: MemberID?
         var isWritable: Bool
@@ -194,7 +201,8 @@ final class StatusPublisher {
         return report
     }
 
-    /// HTTP has no authentication, so a setting that may hold a secret is left out.
+    /// Returns the cluster's settings in the format of Patroni's API. Parameters that may hold a secret are
+    /// left out, because the HTTP port has no authentication.
     private static func config(of document: ClusterDocument, _ timings: Timings, isPaused: Bool)
         -> PatroniConfig
     {
@@ -204,8 +212,9 @@ final class StatusPublisher {
             parameters: document.postgresSettings.filter { !SecretSettings.contains($0.name) })
     }
 
-    /// Whether commits wait for this node. While the set of synchronous standbys changes, only what both sets
-    /// promise counts.
+    /// Returns whether commits wait for this node as a synchronous standby: not at all, as one of several
+    /// candidates, or always. While the set of synchronous standbys is changing, the result is what holds for
+    /// both the old and the new set.
     private static func copy(of node: Node) -> HTTPReport.Copy {
         guard let durability = node.document?.durability, durability.isQuorum,
             durability.counts(node.settings.member.id)
@@ -214,7 +223,7 @@ final class StatusPublisher {
         return waitsForAll ? .required : .counted
     }
 
-    /// Sets the line that `systemctl status` shows.
+    /// Sets the status line that `systemctl status` shows.
     private func tell(_ status: StatusReport) {
         let role = status.members.first { $0.name == status.node }?.role.rawValue ?? "none"
         let text = "STATUS=\(role), primary \(status.primary ?? "none"), term \(status.term)"
@@ -223,7 +232,8 @@ final class StatusPublisher {
         manager.tell(text)
     }
 
-    /// Turns ages into dates, since the node itself has no wall clock.
+    /// Returns `status` with its ages converted to dates. The node's state machine can't do that itself,
+    /// because it has no wall clock.
     static func dated(_ status: StatusReport) -> StatusReport {
         var status = status
         let now = WallClock.now()
@@ -253,6 +263,6 @@ final class StatusPublisher {
         return status
     }
 
-    /// Formats a time in whole seconds: `2026-11-21T02:00:00Z`.
+    /// Formats a time, given in seconds since 1970, like `2026-11-21T02:00:00Z`.
     private static func date(_ seconds: Int64) -> String { WallClock.iso8601((seconds, 0)).prefix(19) + "Z" }
 }

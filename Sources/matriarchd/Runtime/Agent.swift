@@ -7,9 +7,11 @@ import Postgres
 import Proxy
 import Supervision
 
-/// The interpreter: feeds the node what happens and carries out what it asks for. Nothing is decided here.
+/// Connects the node's state machine, `Node`, to the outside world. The agent feeds events to the node and
+/// performs the effects that the node returns. The node makes all decisions.
 ///
-/// All of it runs on the control thread; whatever could wait runs elsewhere and comes back as an event.
+/// This class runs only on the control thread, which runs the event loop. Work that could block runs on other
+/// threads, and its result comes back as an event.
 final class Agent {
     let loop: EventLoop
     private let local: LocalNode
@@ -27,7 +29,7 @@ final class Agent {
     let sampling: Sampling
     let helpers: Helpers
     private let credentialFiles: CredentialFiles
-    /// Nil on a node that authenticates by certificates alone.
+    /// Applies rotations of the cluster secret; nil on a node that authenticates only by certificates.
     private let secrets: SecretKeeper?
     private let hooks: Hooks
     private let alarmFile: AlarmFile
@@ -114,12 +116,14 @@ final class Agent {
         publisher.show(journal.newest)
     }
 
-    /// The last document, once the node has exited from a released cluster.
+    /// The final cluster document (the cluster's replicated state) if the node has exited because of
+    /// `matriarch release`; nil otherwise.
     var releasedDocument: ClusterDocument? {
         exitCode == 0 && local.node.isReleased ? local.node.document : nil
     }
 
-    /// Takes one event; those that come up while it is carried out wait for their turn.
+    /// Passes an event to the node and performs the resulting effects. Events that arise meanwhile are
+    /// queued, and are handled in order afterwards.
     func feed(_ event: NodeEvent) {
         waiting.append(event)
         guard !isStepping else { return }
@@ -136,8 +140,8 @@ final class Agent {
         helpers.schedule.follow()
     }
 
-    /// Brings the probes, the proxy, the timer and the reports in line with the node. Reading the node from
-    /// its holder copies it, so that is done once.
+    /// Updates the probes, the proxy, the wake-up timer and the reports to match the node's state. The node
+    /// is passed as a parameter because each read of `local.node` would copy it.
     private func follow(_ node: Node) {
         rearm(for: node.nextWake)
         secrets?.follow(node.linkSecurity, committed: node.document)
@@ -172,7 +176,8 @@ final class Agent {
         }
     }
 
-    /// Takes a sample for the checks. No rule reads it.
+    /// Stores a periodic sample of the machine and Postgres for the health checks, and starts the other
+    /// periodic work. No decision of the node depends on the sample.
     func take(_ sample: CheckSample) {
         local.node.take(sample)
         health.readiness.trigger = sampling.readinessTrigger.value
@@ -182,7 +187,8 @@ final class Agent {
         helpers.checks.settings?.run()
     }
 
-    /// From now on the settings on disk are checked with each sample, and for the commands that ask.
+    /// Sets up the check of the configuration files on disk. The check then runs with each periodic sample,
+    /// and when a command such as `matriarch doctor` requests it.
     func checkSettings(of asked: AgentArguments) {
         let check = SettingsCheck(node: local, loop: loop, asked: asked) { [unowned self] faults, unproven in
             var settings = local.node.settings
@@ -200,26 +206,27 @@ final class Agent {
         }
     }
 
-    /// Waits for running hooks after the node has exited.
+    /// Calls `then` once the running hooks have finished. It is used after the node has exited.
     func finishHooks(_ then: @escaping () -> Void) { hooks.finish(local.configuration, then: then) }
 
-    /// Gathers the events of all members for the web page, while it is being viewed.
+    /// Fetches the events of all members for the web status page.
     func gatherNews() {
         helpers.peers.gatherEvents { [weak self] events, _ in self?.publisher.hear(events) }
     }
 
-    /// Gathers them also after each change of primary, so that the page shows a failover when it is loaded.
-    /// A large cluster leaves that out: all members would encode their events for all others at one moment.
+    /// Fetches all members' events after a change of primary, so that the status page shows the failover as
+    /// soon as it is loaded. A large cluster skips the fetch, because every member would encode its events
+    /// for every other member at the same moment.
     private func reportTakeover() {
         if helpers.peers.others.count <= 8 { gatherNews() }
         if local.document?.keepsSessions == true { sampleProxy() }
     }
 
-    /// The time that a new primary gets to record its takeover, before its events are asked for.
+    /// The time that a new primary gets to record its takeover before this agent fetches its events.
     private static let takeoverRecordTime: Duration = .seconds(1)
     static let gatheringInterval: Duration = .seconds(2)
 
-    /// SIGHUP: hands on what may change while the node runs.
+    /// Handles SIGHUP: passes the reloadable settings on to the node and the other components.
     func reload(_ configuration: Configuration) {
         local.configuration = configuration
         certificates?.look()
@@ -245,7 +252,7 @@ final class Agent {
     }
 
     private func perform(_ effect: NodeEffect) {
-        switch effect {  // no `default`: a new effect must not compile until it is handled
+        switch effect {  // There is no `default`, so that the compiler reports an unhandled new effect.
         case .persist(let state, let token): states.write(state, token)
         case .storePromise(let promise): store(promise)
         case .send(let envelope, let destination): helpers.sender.send(envelope, to: destination)
@@ -297,19 +304,20 @@ final class Agent {
             },
             completion: { [unowned self] outcome in
                 if order.source != nil { publisher.copied = nil }
-                // Operations start and stop Postgres over their own connections to the guard, so the node
-                // gets the guard's state before the outcome.
+                // A Postgres operation starts and stops Postgres over its own connection to the guard. So the
+                // guard's state is refreshed first, and the node sees it before the operation's outcome.
                 let finish = { [unowned self] in feed(.postgresFinished(job, outcome)) }
                 guard order.kind == .install || order.kind == .clone else {
                     return guardKeeper.refresh(finish)
                 }
-                // These may have changed the programs.
+                // An install or a clone may have changed which Postgres program the guard must run.
                 guardKeeper.use(postgres: local.configuration.postgresProgram, then: finish)
             })
     }
 
-    /// Stores a promise, or crashes: a promise that is not stored must not be given. The next agent then
-    /// waits as after a boot.
+    /// Stores this voter's promise not to elect another leader before a given time. If the write fails, the
+    /// agent crashes, because a restarted agent could break a promise that was sent but not stored. The next
+    /// agent then waits before it votes, as it does after a reboot.
     private func store(_ promise: Promise) {
         do { try directory.store(promise) } catch {
             Log.error(
@@ -328,7 +336,8 @@ final class Agent {
         onExit?()
     }
 
-    /// Sets the state aside for an operator, and replaces this process by one with a fresh state.
+    /// Renames the state files so that an operator can still inspect them, and re-executes the agent with a
+    /// fresh state.
     private func startOver(_ data: DataState, _ origin: Belonging) {
         Log.warning(
             "this node will try to rejoin the cluster automatically. Its Postgres data is checked, and "
@@ -347,12 +356,12 @@ final class Agent {
 
     // MARK: commands
 
-    /// The handler for the control socket.
+    /// Creates the handler for the requests on the control socket.
     func makeControlHandler() -> ControlHandler {
         ControlHandler(node: local, loop: loop, journal: journal, helpers: helpers)
     }
 
-    /// Asks the node; the answer comes on the loop.
+    /// Submits a command to the node. `answer` is called on the control thread.
     func request(_ command: Command, _ answer: @escaping (CommandAnswer) -> Void) {
         let request = nextRequest
         nextRequest += 1
@@ -373,7 +382,8 @@ extension Agent: PeerNetworkDelegate {
             (channel, origin.host) = (connection.number, network.host(of: connection))
         }
         origin.links = network.links(toInstanceOf: peer).map { ($0.endpoint.peerAddress, $0.nonce) }
-        // A later revocation must hit the key that the peer presented, not the one that it claims.
+        // A join request must record the key that the peer authenticated with, not the key that the request
+        // claims. Otherwise removing the member later would revoke the wrong key.
         if case .join(var request) = envelope.body, let shown = peer.keyFingerprint {
             request.member.keyFingerprint = shown
             envelope.body = .join(request)
@@ -397,7 +407,7 @@ extension Agent: PeerNetworkDelegate {
         if case .outgoing = via { helpers.sender.linked(to: peer.name) }
     }
 
-    // The node judges a peer by its messages, not by its connections.
+    // A disconnect needs no action, because the node detects a lost peer by its missing messages.
     func disconnected(_: PeerIdentity, via _: Via) {}
 
     func refused(_ reason: RefusalReason, address: String, heldBack: UInt64?) {
@@ -417,7 +427,8 @@ extension Agent: PeerNetworkDelegate {
                 + "\(error)")
     }
 
-    /// A peer tries again and again, so the alarm ends when it has not failed for a while.
+    /// Raises an alarm about a peer that this agent can't communicate with. The peer keeps retrying, so the
+    /// alarm ends after 30 s without another failure.
     private func complain(_ kind: ProblemKind, _ text: String) {
         let problem = Problem.alarm(
             kind, "it \(text)", remedy: "upgrade Matriarch on the node that has the older version")

@@ -6,23 +6,25 @@ import Supervision
 /// Reloads this node's certificate when its files change or a renewal is due, and warns before it expires.
 final class CertificateWatch {
     private static let interval: Duration = .seconds(60)
-    /// One warning is given when fewer days are left than each of these.
+    /// The thresholds for expiry warnings, in days. The operator is warned once each time the certificate's
+    /// remaining lifetime falls below a threshold.
     private static let warnings: [Int64] = [30, 7, 1, 0]
 
-    /// Called on the loop with the renewed proof.
+    /// Called on the event loop with this node's credentials after the certificate has been renewed.
     var onRenewal: ((Proof) throws -> Void)?
     var onEvent: ((EventRecord.Level, String) -> Void)?
     var onVerdict: ((Problem?) -> Void)?
 
     private let loop: EventLoop
-    /// Files are read on this thread, because a disk may hang.
+    /// The thread that reads the certificate files, so that a hanging disk does not block the event loop.
     private let worker: WorkerThread
     private let instance: PostgresInstance
     private var proof: Proof
     private var told = 0
     private var failure: String?
 
-    /// Returns nil for a node that authenticates by the secret alone.
+    /// Installs the node's certificate for Postgres. Returns nil if the node has no certificate, and so
+    /// authenticates only by the cluster secret.
     init?(_ proof: Proof, instance: PostgresInstance, loop: EventLoop) throws {
         guard let certificate = proof.certificate else { return nil }
         try certificate.install(at: instance)
@@ -42,8 +44,8 @@ final class CertificateWatch {
 
     func stop() { worker.stop(join: false) }
 
-    /// Reads the files, periodically and on SIGHUP. Only one read is queued at a time, in case the disk
-    /// hangs.
+    /// Checks for a new or renewed certificate on the worker thread. This runs periodically and on SIGHUP. At
+    /// most one check is queued, so that checks do not pile up while the disk hangs.
     func look() {
         let renew: @Sendable () throws -> PeerCertificate? = { [certificate = proof.certificate, instance] in
             let next = try certificate?.successor(at: WallClock.now().seconds)
@@ -72,7 +74,7 @@ final class CertificateWatch {
         }
     }
 
-    /// The consequence of an expired certificate, for messages.
+    /// Returns a text for messages that says what happens once this node's certificate has expired.
     static func consequence(at instance: PostgresInstance) -> String {
         let postgres =
             instance.replicationTLS?.isRequired == true

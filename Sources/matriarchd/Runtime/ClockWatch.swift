@@ -2,9 +2,9 @@ import Consensus
 import Platform
 import Supervision
 
-/// This node's wall clock, for a peer that compares it with its own.
+/// A reading of a node's wall clock. Agents exchange readings to compare their clocks.
 struct ClockReading: Codable {
-    /// The milliseconds since 1970.
+    /// The wall-clock time, in milliseconds since 1970.
     var milliseconds: Int64
 
     init() {
@@ -12,7 +12,8 @@ struct ClockReading: Codable {
         milliseconds = now.seconds * 1000 + now.nanoseconds / 1_000_000
     }
 
-    /// See `ClockAgreement`.
+    /// Returns this reading minus the boot-clock time `instant`, in seconds. `ClockAgreement` compares clocks
+    /// by this offset, which stays constant until somebody sets the wall clock.
     func offset(from instant: Instant) -> Int64 {
         (milliseconds - (instant - Instant.zero).milliseconds) / 1000
     }
@@ -20,10 +21,11 @@ struct ClockReading: Codable {
     static var ownOffset: Int64 { ClockReading().offset(from: BootClock.now()) }
 }
 
-/// Compares this member's wall clock with the others', for all that acts by the calendar.
+/// Compares this member's wall clock with those of the other members. Scheduled backups, backup expiry and
+/// scheduled commands run only while the clocks agree.
 final class ClockWatch {
     private static let interval = Duration.seconds(60)
-    /// While the clocks are not known to agree.
+    /// The shorter polling interval that is used while the clocks are not known to agree.
     private static let closeInterval = Duration.seconds(1)
 
     private let node: any NodeView
@@ -31,7 +33,7 @@ final class ClockWatch {
     var onVerdict: (Problem?) -> Void = { _ in }
 
     private var agreement = ClockAgreement(own: ClockReading.ownOffset)
-    /// When the last round ended; nil while one is under way.
+    /// When the last poll of the other members ended; nil while a poll is in progress.
     private var askedAt: Instant? = .zero
     private var isAlarmed = false
 
@@ -42,14 +44,16 @@ final class ClockWatch {
 
     var verdict: ClockAgreement.Verdict { agreement.verdict(on: ClockReading.ownOffset) }
 
-    /// The seconds since 1970; nil unless the majority agrees.
+    /// The wall-clock time in seconds since 1970; nil unless this clock agrees with the majority of the
+    /// clocks.
     var now: Int64? {
         let reading = ClockReading()
         let isAgreed = agreement.verdict(on: reading.offset(from: BootClock.now())) == .agreed
         return isAgreed ? reading.milliseconds / 1000 : nil
     }
 
-    /// What is wrong with the clock. The text stays the same while that lasts.
+    /// A description of the problem with this member's clock; nil if none is known. The text does not change
+    /// while the problem lasts.
     var trouble: String? {
         switch verdict {
         case .agreed, .unknown: nil
@@ -62,7 +66,8 @@ final class ClockWatch {
         }
     }
 
-    /// Called after each step of the node, so it must cost next to nothing.
+    /// Polls the other members' clocks if a poll is due. The agent calls this after every event that the node
+    /// handles, so it must be cheap.
     func follow() {
         let pause = verdict == .agreed && !isAlarmed ? Self.interval : Self.closeInterval
         guard let askedAt, askedAt.elapsed >= pause, let document = node.document,

@@ -2,14 +2,16 @@ import Platform
 import Postgres
 import Supervision
 
-/// Reads the probes each second on the control thread, because a probe that hangs can't report that itself.
+/// Collects the results of the Postgres and disk probes every second, and reports the node's health. It runs
+/// on the control thread, because a probe that hangs on its own thread can't report the hang.
 final class HealthWatch {
     private static let interval = Duration.seconds(1)
-    /// While a probe is silent, so that `hang_timeout` is not overrun by a whole interval, and while a disk
-    /// could fill within a few.
+    /// The shorter polling interval for two cases. While a probe is overdue, it keeps `hang_timeout` from
+    /// being exceeded by up to a second. While a disk is nearly full, it detects sooner that the space runs
+    /// out.
     private static let closeInterval = Duration.milliseconds(200)
     private static let tightBytes: UInt64 = 1 << 30
-    /// An unchanged healthy state is reported once in this many intervals.
+    /// While the node stays healthy and nothing changes, only one report is published per this many polls.
     private static let calmLooks = 10
 
     private let loop: EventLoop

@@ -2,8 +2,9 @@ import Peers
 import Platform
 import Postgres
 
-/// The parts that answer operators, peers and proxies without deciding anything. Each reads the node through
-/// a `NodeView` and depends only on the helpers that are made before it.
+/// The agent's components that answer operators, other agents and proxies, but make no decisions about the
+/// cluster. They read the node through a `NodeView`, and each depends only on the components that are created
+/// before it.
 struct Helpers {
     let sender: EnvelopeSender
     let peers: PeerQuestions

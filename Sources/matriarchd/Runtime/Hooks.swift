@@ -3,18 +3,20 @@ import Consensus
 import Platform
 import Supervision
 
-/// Runs `hook_command` when something happens that the world outside must follow (operate: Hooks).
+/// Runs the operator's `hook_command` when this node's role changes, or when an alarm begins or ends
+/// (operate: Hooks).
 ///
-/// Role hooks run one at a time, in order, each within its timeout. Alarm hooks do the same on another
-/// thread, so they never delay role hooks. A hook that fails or hangs is logged and changes nothing.
+/// Role hooks run one at a time and in order, each with a timeout. Alarm hooks run in the same way on another
+/// thread, so they never delay role hooks. If a hook fails or hangs, the agent logs that and continues.
 final class Hooks {
+    /// The event for which the hook is called. It determines the hook's arguments.
     enum Occasion: Hashable, Sendable {
         /// This node is about to be promoted; the promotion waits for the hook.
         case beforePromote
         case afterPromote
         case role(MemberRole)
         case alarm(kind: String, text: String)
-        /// An alarm of that kind has ended.
+        /// An alarm of the given kind has ended.
         case resolved(kind: String, text: String)
 
         var arguments: [String] {
@@ -28,21 +30,23 @@ final class Hooks {
         }
     }
 
+    /// The command, timeout and environment for one run of the hook.
     struct Call: Sendable {
         var command: String
         var timeout: Duration
-        /// The variables that the hook gets in addition to the agent's environment.
+        /// The environment variables that the hook gets in addition to those of the agent.
         var variables: [String: String]
     }
 
-    /// The most calls that may be queued behind a hook that hangs.
+    /// The maximum number of calls that may be queued behind a hook that hangs.
     private static let capacity = 100
 
     private let loop: EventLoop
     private let roles: WorkerThread
     private let alarms: WorkerThread
     private var lastRole: MemberRole?
-    /// The command that was told the last role. A command that a reload brings has yet to be told.
+    /// The value of `hook_command` when the role was last reported. If a reload changes the command, the new
+    /// command is called with the current role.
     private var lastCommand: String?
     private var wasPromoted = false
 
@@ -52,7 +56,8 @@ final class Hooks {
         alarms = try WorkerThread(name: "alarms", loop: loop, capacity: Hooks.capacity)
     }
 
-    /// Calls the hook, and `then` when it has ended. Without a hook `then` is called at once.
+    /// Runs the hook on a worker thread, and calls `then` when the hook has finished. If no hook is
+    /// configured, `then` is called at once.
     func call(
         _ occasion: Occasion, _ configuration: Configuration, term: UInt64, variables: [String: String] = [:],
         then: @escaping () -> Void = {}
@@ -75,7 +80,7 @@ final class Hooks {
         }
     }
 
-    /// Called with each event.
+    /// Runs the hook if `event` begins or ends an alarm. The agent passes every event to this function.
     func note(_ event: EventRecord, _ configuration: Configuration) {
         guard event.level == .alarm || event.alarm != nil else { return }
         let kind = event.alarm?.kind ?? event.kind
@@ -90,7 +95,10 @@ final class Hooks {
             ])
     }
 
-    /// Called after each step with the role that the node has now; nil while it is not known.
+    /// Runs the hook if the node's role or the hook command has changed. The agent calls this after every
+    /// event that the node handles.
+    ///
+    /// - Parameter role: the node's current role; nil while the role is unknown.
     func note(_ role: MemberRole?, _ configuration: Configuration, term: UInt64) {
         guard let role, role != lastRole || configuration.hookCommand != lastCommand else { return }
         defer { (lastRole, lastCommand) = (role, configuration.hookCommand) }
@@ -109,14 +117,15 @@ final class Hooks {
         call(.beforePromote, configuration, term: term, then: begin)
     }
 
-    /// Waits for the role hooks that were called, so that they release this node's resources before it exits.
+    /// Calls `then` once the queued role hooks have finished, so that they can release this node's resources
+    /// before the agent exits.
     func finish(_ configuration: Configuration, then: @escaping () -> Void) {
         guard configuration.hookCommand != nil else { return then() }
         let deadline = Deadline.after(configuration.hookTimeout * Hooks.lastCalls)
         do { try roles.submit({}, until: deadline, then: { _ in then() }) } catch { then() }
     }
 
-    /// At exit the agent waits for at most this many hook timeouts.
+    /// At exit, the agent waits for the role hooks for at most this many times the hook timeout.
     private static let lastCalls: Int64 = 2
 
     private static func run(_ call: Call, _ arguments: [String]) {

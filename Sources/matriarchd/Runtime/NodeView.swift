@@ -3,21 +3,28 @@ import Consensus
 import Platform
 import Supervision
 
-/// What the agent's helpers may read of this node, on the control thread. Only `Agent` changes the node.
+/// A read-only view of the node's state machine, for the agent's command handlers and other components. It
+/// may be used only on the control thread. Only `Agent` changes the node.
 protocol NodeView: AnyObject {
     /// The configuration as of the last reload.
     var configuration: Configuration { get }
     var settings: NodeSettings { get }
-    /// The committed document; nil while this node is in no cluster.
+    /// The committed version of the cluster document, which is the cluster's replicated state; nil while this
+    /// node is in no cluster.
     var document: ClusterDocument? { get }
+    /// The member that currently accepts writes; nil if this node knows of none.
     var openPrimary: MemberID? { get }
+    /// The epoch (the election term of the promotion) in which this node serves as the primary; nil if it is
+    /// not serving as the primary.
     var servedEpoch: Term? { get }
+    /// Whether this primary is about to stop, and only lets its open transactions finish.
     var isDraining: Bool { get }
+    /// How far this agent has got in writing its state file. Every message to a peer carries this value.
     var life: StateSequence { get }
-    /// What the node itself has for `matriarch doctor`.
+    /// The findings that the state machine contributes to `matriarch doctor`.
     var findings: [Finding] { get }
     var request: NodeRequest { get }
-    /// The status at this moment, with dates.
+    /// Returns the current status, with ages converted to dates.
     func status() -> StatusReport
     func explanation() -> Explanation
     func checkList() -> [MemberCheck]
@@ -28,18 +35,21 @@ protocol NodeView: AnyObject {
 
 extension NodeView {
     var me: MemberID { settings.member.id }
-    /// The members that have a Postgres.
+    /// The members that run Postgres.
     var dataMembers: [MemberID] { document?.members.filter { $0.kind == .data }.map(\.id) ?? [] }
 }
 
-/// Hands a command to the node. The answer comes later, on the control thread.
+/// A function that submits a command to the node. `answer` is called on the control thread when the node has
+/// answered.
 typealias NodeRequest = (Command, _ answer: @escaping (CommandAnswer) -> Void) -> Void
 
-/// Holds the node and its configuration for `Agent`, which gives it to its helpers as a `NodeView`.
+/// Holds the node and its configuration for `Agent`. The agent's other components see this object as a
+/// `NodeView`.
 final class LocalNode: NodeView {
     var node: Node
     var configuration: Configuration
-    /// `Agent` sets it before any helper runs.
+    /// The function that submits commands to the node. `Agent` replaces the empty default before any other
+    /// component runs.
     var request: NodeRequest = { _, _ in }
 
     init(_ node: Node, _ configuration: Configuration) {

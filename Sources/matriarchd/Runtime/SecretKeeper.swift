@@ -4,30 +4,35 @@ import Peers
 import Platform
 import Supervision
 
-/// Makes the links and the files follow the document's secret (peers: Rotation of the secret).
+/// Applies rotations of the cluster secret to the connections between agents and to this node's secret files
+/// (peers: Rotation of the secret).
 final class SecretKeeper {
     private static let retryInterval: Duration = .seconds(10)
 
-    /// The secret of the last committed rotation, or else the file's.
+    /// The secret from the last committed rotation, or the secret from this node's file if no rotation
+    /// applies.
     private(set) var secret: ClusterSecret
     var onWarning: ((String) -> Void)?
 
     private let loop: EventLoop
     private let network: PeerNetwork
     private let files: SecretFiles
-    /// The secret that `cluster_secret_file` held at the start.
+    /// The secret that `cluster_secret_file` held when the agent started.
     private let first: ClusterSecret
     private var followed: Source?
-    /// The committed rotation, if it counts on this node.
+    /// The committed rotation whose secret must be written to the files. It is nil if there is none, or if an
+    /// operator has given this node an unrelated secret.
     private var wanted: RotatedSecret?
     private var stored: ClusterSecret?
-    /// Why `cluster_secret_file` lacks the stored secret.
+    /// Why `cluster_secret_file` could not be updated with the rotated secret; nil if there is no such
+    /// problem.
     private var obstacle: String?
-    /// Why the last attempt stored nothing.
+    /// Why the last attempt to store the rotated secret failed; nil if it succeeded.
     private var writeFailure: String?
     private var isBusy = false
 
-    /// What the ring is made of.
+    /// The parts of the cluster's state from which the `SecretRing` is built. The ring is the set of secrets
+    /// that connections between agents may use.
     private struct Source: Equatable {
         var accepted: RotatedSecret?
         var committed: RotatedSecret?
@@ -36,7 +41,7 @@ final class SecretKeeper {
     }
 
     /// - Parameters:
-    ///   - secret: the secret that counts by the committed document.
+    ///   - secret: the secret in effect, with any committed rotation applied.
     ///   - first: the secret in `cluster_secret_file`.
     init(
         secret: ClusterSecret, first: ClusterSecret, files: SecretFiles, network: PeerNetwork, loop: EventLoop
@@ -45,7 +50,8 @@ final class SecretKeeper {
         (self.files, self.network, self.loop) = (files, network, loop)
     }
 
-    /// The secret of a rotation that this node has accepted, and does not know to be committed.
+    /// The new secret, in hexadecimal, of a rotation that this node has accepted from the Raft leader but
+    /// does not yet know to be committed; nil if there is no such rotation.
     var uncommitted: String? {
         guard let followed, followed.accepted?.current != followed.committed?.current else { return nil }
         return followed.accepted?.current
@@ -59,7 +65,10 @@ final class SecretKeeper {
 
     private var file: String { obstacle == nil ? files.configured : files.copy }
 
-    /// - Parameter accepted: the newest keys that the node has accepted, committed or not.
+    /// Updates the connections and the files if the cluster's secret or its members have changed.
+    ///
+    /// - Parameter accepted: the newest security settings that the node has accepted from the Raft leader,
+    ///   whether or not they are committed.
     func follow(_ accepted: Security?, committed document: ClusterDocument?) {
         let source = Source(
             accepted: accepted?.secret, committed: document?.security?.secret, behind: accepted?.behind ?? [],
@@ -87,7 +96,8 @@ final class SecretKeeper {
             ring.retired = rotated.retired
         }
         do { try network.use(ring) } catch {
-            // The node reports the rotation as taken, so its links must not stay with the former secret.
+            // The agent must crash here. The node reports to the cluster that it has applied the rotation, so
+            // its connections must not keep using the former secret.
             Log.error("the cluster secret can't be used for connections between agents: \(error)")
             Log.flush()
             fatalError("the cluster secret can't be used for connections between agents")

@@ -3,16 +3,21 @@ import Control
 import Platform
 import Supervision
 
-/// The readiness check `settings`, and the settings on disk that are not in force. On the control thread.
+/// Implements the readiness check `settings`, which tests whether the agent could restart with the
+/// configuration on disk. It also finds changed settings that have not taken effect. This class is used only
+/// on the control thread.
 final class SettingsCheck {
+    /// The result of one run of the check.
     private struct Findings: Sendable {
-        /// What the verdict depends on.
+        /// The configuration that was read from disk; nil if it is invalid. The next run compares this value
+        /// and the file `stamps` to see whether anything has changed.
         var settings: Configuration?
         var stamps: [Files.Stamp?] = []
         var problems: [String] = []
         var pending: [SettingChange] = []
         var hasAddress = false
-        /// A node behind NAT has never had it.
+        /// Whether `node_address` has been a local address at any time since the agent started. For a node
+        /// behind NAT it never is, so only the loss of the address is a fault.
         var hadAddress = false
     }
 
@@ -23,7 +28,7 @@ final class SettingsCheck {
     private let limit = BackgroundJob.Limit(2)
     private var found = Findings()
     private var isRunning = false
-    /// What waits for a run that has yet to begin.
+    /// The callbacks that wait for the next run of the check.
     private var waiting: [() -> Void] = []
 
     init(
@@ -33,7 +38,8 @@ final class SettingsCheck {
         (self.node, self.loop, self.asked, self.report) = (node, loop, asked, report)
     }
 
-    /// Calls `done` when the node has the verdict on the files as they are now, or after a timeout.
+    /// Checks the configuration files on a background thread. `done` is called once the node has the result
+    /// of a run that began after this call, or after that run has timed out.
     func run(then done: @escaping () -> Void = {}) {
         waiting.append(done)
         guard !isRunning else { return }
@@ -58,7 +64,8 @@ final class SettingsCheck {
         }
     }
 
-    /// The binary is run only when something has changed, and for as long as something is wrong or pending.
+    /// Performs one run of the check. The installed binary is run with `--check-config` only if a file has
+    /// changed, or while there is an error or a pending change.
     private static func examine(_ next: NextStart, after before: Findings) throws -> Findings {
         var found = Findings()
         if case .ok(let read, _) = Configuration.read(Program.sources(next.asked)) { found.settings = read }
@@ -68,7 +75,8 @@ final class SettingsCheck {
         let address = next.running.nodeAddress
         found.hasAddress = SocketAddress(host: address, port: 0) == nil || ChangeCheck.isOwn(address)
         found.hadAddress = before.hadAddress || found.hasAddress
-        // The first run follows a start that has succeeded.
+        // The first run has no earlier stamps. It treats the files as unchanged, because the agent has just
+        // started successfully with them.
         let isSame = before.stamps.isEmpty || found.stamps == before.stamps && read == before.settings
         let mayFail = found.pending.contains { $0.change != .shared && $0.change != .creation }
         if !isSame || mayFail || found.settings == nil || !before.problems.isEmpty {
@@ -77,7 +85,8 @@ final class SettingsCheck {
         return found
     }
 
-    /// Everybody can read the status, and an error may quote a connection string.
+    /// Shortens an error message that might contain a password. An error may quote a connection string, and
+    /// every user can read the status in which the error appears.
     private static func withoutPassword(_ problem: String) -> String {
         guard problem.contains(#/(?i)password\s*[=:]|://|standby_source\b/#) else { return problem }
         return (problem.split(separator: ": ").first ?? "") + " has a mistake"
@@ -88,7 +97,8 @@ final class SettingsCheck {
         let lost = ReadinessFault(
             .settings, "its machine no longer has the address \(node.configuration.nodeAddress)",
             remedy: "restore the address, or correct node_address on \(name) and restart matriarchd there")
-        // A restart of the node takes these without a check.
+        // These two settings must keep the values with which the member joined. A restart of the node accepts
+        // other values without complaint, so they are compared here.
         let kept = [
             ("cluster_name", node.configuration.clusterName, node.document?.clusterName),
             ("node_kind", node.configuration.nodeKind.rawValue, node.document?.member(node.me)?.kindName),
@@ -107,7 +117,8 @@ final class SettingsCheck {
             }
     }
 
-    /// For `doctor`. They leave the values out, which every user could read there.
+    /// Warnings for `matriarch doctor` about changed settings that have not taken effect. The warnings omit
+    /// the values, because every user can read that command's output.
     var findings: [Finding] {
         let cluster = node.document.map(node.configuration.withWantedSettings)
         return found.pending.compactMap { change in

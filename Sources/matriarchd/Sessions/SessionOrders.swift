@@ -4,8 +4,9 @@ import Platform
 import Proxy
 import Supervision
 
-/// Brings the primary's orders for kept sessions to the proxies of all members, and passes such orders on to
-/// this node's proxy (docs/internals/sessions.md: A move).
+/// Distributes the commands with which the primary moves client sessions to its successor
+/// (docs/internals/sessions.md: A move). On the primary, this class sends each command to the members'
+/// agents. On every member, it passes the command on to the local proxy.
 final class SessionOrders: PeerService {
     private static let forecastTime = Duration.seconds(15)
 
@@ -21,7 +22,8 @@ final class SessionOrders: PeerService {
 
     private var reachable: [MemberID] { node.status().members.filter(\.reachable).map { MemberID($0.name) } }
 
-    /// What a switchover would do with the sessions, in sentences.
+    /// Asks the proxies what a switchover would do to their client sessions, and passes `done` a summary as
+    /// lines for the operator.
     func forecast(_ done: @escaping ([String]) -> Void) {
         guard let document = node.document, document.keepsSessions else { return done([]) }
         let order = SessionOrder(

@@ -3,7 +3,8 @@ import Platform
 import Proxy
 import Supervision
 
-/// Records what became of the sessions that this node's proxy keeps.
+/// Records an event that says how many client sessions this node's proxy has moved to a new primary, and how
+/// many it had to terminate.
 final class SessionWatch {
     private let node: any NodeView
     private var counted: (moved: UInt64, ended: [SessionObstacle: UInt64])?
@@ -12,18 +13,22 @@ final class SessionWatch {
 
     init(node: any NodeView) { self.node = node }
 
-    /// Whether to sample the proxy now: the first switchover must find a sample to count from.
+    /// Returns true if the caller should fetch the proxy's counters now, because there is no baseline yet and
+    /// no fetch is in progress. Without a baseline, the sessions of the first switchover could not be
+    /// counted.
     func takeTurnToCount() -> Bool {
         node.document?.keepsSessions == true && counted == nil && !exchange(&isCounting, with: true)
     }
 
-    /// Takes each sample of the proxy's counters.
+    /// Compares the proxy's counters with the previous sample, and records an event if sessions have moved or
+    /// ended. A sample is ignored while sessions are still moving.
     func note(_ state: ProxyState?) {
         isCounting = false
         guard let state, state.moving == 0 else { return }
         defer { counted = (state.moved, state.ended) }
         guard let counted else { return }
-        // The counters begin anew with the proxy.
+        // The counters restart from zero when the proxy restarts, so a value below the previous one is itself
+        // the increase.
         let growth = { (now: UInt64, before: UInt64) in now >= before ? now - before : now }
         var ended = state.ended
         for (obstacle, count) in ended { ended[obstacle] = growth(count, counted.ended[obstacle] ?? 0) }

@@ -7,16 +7,17 @@ import Platform
 import Postgres
 import Supervision
 
-/// Finds the changes of a running node's settings with which it would not come back as the member that it is.
+/// Compares the settings of a running node with the settings for its next start. It finds the changes that
+/// would keep the node from restarting, or from returning as the same cluster member.
 struct ChangeCheck {
     let running: Configuration
     let next: Configuration
 
-    /// It may wait for a disk or a name server.
+    /// One message for each harmful change. Reading this property may block on a disk or a DNS server.
     var problems: [String] {
         let changes = running.changes(to: next)
         if changes.isEmpty { return [] }
-        // `startProblems` reports a state that can't be read.
+        // An unreadable state file is ignored here, because `Configuration.startProblems` reports it.
         let document = (try? running.storedState())?.hard.committed?.document
         return changes.compactMap { change in
             (problem(onThisMachine: change) ?? document.flatMap { problem(with: change, in: $0) })
@@ -44,7 +45,8 @@ struct ChangeCheck {
         }
     }
 
-    /// A node behind NAT has never had its address, so only the loss of one is a mistake.
+    /// Why the new `node_address` can't be used; nil if it can. A node behind NAT never has its address on a
+    /// local interface. So a non-local address is a mistake only if the running address is local.
     private var addressProblem: String? {
         let answer = Resolver.addresses(of: next.nodeAddress, port: 0)
         if let failure = answer.failure {
@@ -57,6 +59,8 @@ struct ChangeCheck {
             + "you restart matriarchd"
     }
 
+    /// A message if the node would listen only at an address to which the other members do not connect; nil
+    /// otherwise.
     private var deafness: String? {
         let addresses = Resolver.addresses(of: next.nodeAddress, port: 0).addresses
         guard let only = SocketAddress(host: next.listenAddress, port: 0), !addresses.contains(only),
@@ -67,7 +71,8 @@ struct ChangeCheck {
             + "\(next.nodeAddress)"
     }
 
-    /// Interfaces that can't be listed are no reason to refuse anything.
+    /// Returns whether `host` resolves to an address of this machine. If the network interfaces can't be
+    /// listed, any resolved address counts as local, so that this failure does not reject a valid setting.
     static func isOwn(_ host: String) -> Bool {
         Resolver.addresses(of: host, port: 0).addresses.contains { (try? OwnNetworks.has($0.host)) ?? true }
     }
@@ -98,9 +103,12 @@ struct ChangeCheck {
         }
     }
 
-    /// `startProblems` reports files that can't be loaded.
+    /// Whether the node would still authenticate to its peers in the same way: with the same cluster secret,
+    /// or with a CA both before and after. Files that can't be loaded count as unchanged, because
+    /// `Configuration.startProblems` reports them.
     private var keepsProof: Bool {
-        // Loading would make a new secret then, and a check must not.
+        // Without a CA or a secret file, `loadProof` could create a new secret, and a check must not create
+        // files.
         guard next.tlsCAFile != nil || Files.exists(next.clusterSecretPath) else { return false }
         let proofs = try? AgentUser(of: running).withRights {
             (try running.loadProof(), try next.loadProof())
@@ -112,26 +120,31 @@ struct ChangeCheck {
 }
 
 extension Configuration {
-    /// The settings of the last agent since the boot; nil when it has left no record.
+    /// The settings that the most recent agent recorded since the machine booted; nil if there is no record.
     private var recorded: Configuration? {
         (try? Files.readText(recordPath)).map(withValues(ofRecord:))
     }
 
-    /// Nil unless an agent runs in this runtime directory.
+    /// The settings of the agent that is running in this runtime directory; nil if no agent runs there, or if
+    /// it has recorded no settings.
     var ofRunningAgent: Configuration? {
         Sockets.answers(ControlServer.socketPath(runtimeDirectory)) ? recorded : nil
     }
 
-    /// While Postgres runs, a new agent keeps the values that only a restart of the node changes.
+    /// The settings that a starting agent should use. If Postgres is still running, the settings that only a
+    /// restart of the whole node can change keep the values that the previous agent recorded.
     var besideRunningPostgres: Configuration {
         guard let recorded, case let kept = beside(recorded), kept != self,
-            // An agent of release 0.4 may have restarted the node since, and has left the record as it was.
+            // The record may be outdated, because an agent of release 0.4 restarts the node without updating
+            // it. So the recorded port must match the port in postmaster.pid.
             PostmasterFile(in: recorded.dataDirectory)?.port == String(recorded.postgresPort),
             Postmaster.find(recorded.postgresInstance) != nil
         else { return self }
         return kept
     }
 
+    /// Records the settings in effect in a file, so that `--check-config` and the next agent can compare new
+    /// settings with them.
     func leaveRecord() {
         do { try Files.replaceDurably(recordPath, Array(record.utf8), mode: 0o644) } catch {
             Log.warning(

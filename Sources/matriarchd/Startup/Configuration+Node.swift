@@ -6,8 +6,8 @@ import Platform
 import Postgres
 import Supervision
 
-/// Turns the configuration into the node's settings: its member record, its seeds, and the initial values of
-/// a cluster that it bootstraps.
+/// Converts the configuration into `NodeSettings`: this node's member record, the peers to contact first (the
+/// seeds), and the initial values for a cluster that this node bootstraps.
 extension Configuration {
     func nodeSettings() throws -> NodeSettings {
         var settings = NodeSettings(
@@ -22,7 +22,8 @@ extension Configuration {
         settings.freshKey = SecureRandom.key()
         settings.timelineGap += Timeline(SecureRandom.seed() % 32)
         for setting in SharedSetting.allCases { setting.read(from: self, into: &settings.initial) }
-        // Data that moves in runs with the settings that it had.
+        // An adopted data directory keeps the Postgres parameters that it had, so automatic tuning is off for
+        // it unless the operator has set `tuning`.
         if !isSet("tuning"), postgresInstance.hasAdoptedUntunedData { settings.initial.tuning = false }
         do { settings.adoptedAccess = try postgresInstance.adoptedAccess() } catch {
             throw StartError(
@@ -35,7 +36,9 @@ extension Configuration {
         return settings
     }
 
-    /// A missing file stops no start, since the cluster may have been promoted long ago.
+    /// Returns the login for the external primary that a standby cluster replicates from, or nil if
+    /// `standby_source` is not set. A missing password file does not stop the agent from starting, because
+    /// the cluster may have been promoted long ago and no longer need the file.
     private func sourceLogin() throws -> SourceLogin? {
         guard let source = standbySource else { return nil }
         let (key, file) = ("standby_source_password_file", standbySourcePasswordFile)
@@ -48,7 +51,8 @@ extension Configuration {
         return SourceLogin(source, password: text)
     }
 
-    /// Sets what may change while the node runs, at the start and at each reload.
+    /// Copies into `settings` the values that may change while the node runs. The agent calls this at its
+    /// start and at each reload.
     func renew(_ settings: inout NodeSettings) {
         (settings.stopTimeout, settings.hook) = (stopTimeout, hookCommand)
         settings.drainTimeout = drainTimeout
@@ -84,7 +88,9 @@ extension Configuration {
         return Supervision.PeerAddress(member: nil, host: prefix + peer.host, port: peer.port ?? peerPort)
     }
 
-    /// The local passwords count only at bootstrap. A joining node receives the cluster's.
+    /// Returns the configured role names and passwords, with a random password where none is configured.
+    /// These passwords are used only if this node bootstraps the cluster. A joining node receives the
+    /// cluster's passwords instead.
     func credentials() throws -> Credentials {
         Credentials(
             operatorRole: operatorRole,

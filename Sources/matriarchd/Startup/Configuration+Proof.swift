@@ -4,17 +4,22 @@ import Platform
 import Postgres
 import Supervision
 
+/// Loads the cluster secret and the certificate with which agents authenticate to each other.
 extension Configuration {
-    /// Loads what this node authenticates with to its peers: a certificate, a secret, or both.
+    /// Loads the credentials with which this node authenticates to its peers: a certificate, the cluster
+    /// secret, or both.
     ///
     /// - Parameters:
-    ///   - instance: the instance that a certificate is issued for. Any value will do for a check.
-    ///   - rotated: the secret of the committed document, which takes the place of one that it has replaced.
+    ///   - instance: the identifier of this node's state directory, for which a certificate is issued. A
+    ///     caller that only checks the files may pass any value.
+    ///   - rotated: the last secret rotation that the cluster has committed. If that rotation replaced the
+    ///     secret in this node's file, the new secret is used.
     func loadProof(instance: String = "", rotated: RotatedSecret? = nil) throws -> Proof {
         var source = operatorsCertificate
         let isLeft = clusterSecretFile == nil && Files.exists(clusterSecretPath)
         if source != nil, isLeft {
-            // Otherwise a node that generated its secret at bootstrap would lock the other members out.
+            // A secret file in the default place stays in use beside the certificate. Otherwise a node that
+            // generated the secret at bootstrap would reject the members that have no certificate yet.
             Log.notice(
                 "the cluster secret is still accepted from other agents, in addition to "
                     + "certificates. To end that, remove \(clusterSecretPath), but only after every "
@@ -36,7 +41,8 @@ extension Configuration {
         return .files(certificate: tlsCertificateFile, key: tlsKeyFile, authorities: tlsCAFile)
     }
 
-    /// A node without peers generates the secret, which the operator copies to nodes that join later.
+    /// Loads the cluster secret from its file. A node that has no peers, no `cluster_secret_file` setting and
+    /// no such file generates a secret, which the operator copies to the nodes that join later.
     private func loadSecret() throws -> ClusterSecret {
         let path = clusterSecretPath
         if clusterSecretFile == nil, peers.isEmpty, !Files.exists(path) {

@@ -5,18 +5,21 @@ import HTTP
 import Platform
 import Supervision
 
-/// The agent while a disk of its node is not mounted: it touches no directory and talks to no member, and
-/// gives the reason over HTTP and on the control socket.
+/// Runs in place of the agent while a disk of this node is not mounted. It leaves the data and state
+/// directories alone and contacts no other member. It reports the reason for the wait over HTTP and on the
+/// control socket.
 final class DiskWait: ControlServerDelegate {
+    /// How the wait for the disk ended.
     enum Outcome {
-        /// The agent is to be executed again: the settings' defaults may depend on what the disk holds.
+        /// The agent must re-execute itself, because the defaults of some settings depend on the contents of
+        /// the disk.
         case beginAgain
         case stop
     }
 
     static let interval = Duration.milliseconds(500)
     private static let rule = "await-mount"
-    /// How often the log repeats why.
+    /// The interval at which the reason for the wait is logged again.
     private static let reminderInterval = Duration.seconds(60)
 
     private let configuration: Configuration
@@ -74,7 +77,8 @@ final class DiskWait: ControlServerDelegate {
         loop.stop()
     }
 
-    /// An automount blocks whoever looks at it, so a thread does that.
+    /// Checks whether the disks are mounted, and schedules the next check. The check runs on a worker thread,
+    /// because accessing an automount point blocks the caller.
     private func look() {
         manager.tell("WATCHDOG=1")
         publish()

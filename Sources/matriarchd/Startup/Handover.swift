@@ -1,29 +1,33 @@
 import Glibc
 import Platform
 
-/// What an agent leaves for the program that it becomes, so that the checks on the HTTP port do not flap.
+/// The state that an agent passes to its successor when it re-executes itself, so that health checks on the
+/// HTTP port do not fail in between.
 ///
-/// It is a file of `name value` lines in the runtime directory. A reader skips the names that it does not
-/// know.
+/// The state is stored in the runtime directory, as a file of `name value` lines. A reader skips the names
+/// that it does not know.
 struct Handover {
-    /// This argument asks a program whether it takes a handover. One that does not would find its port taken.
+    /// The command-line argument that asks a `matriarchd` binary whether it can read this state. A binary
+    /// that can't must not inherit the listening sockets, because it would then find its HTTP port in use.
     static let question = "--handover-format"
     static let format = "1\n"
 
     /// The listening sockets of the HTTP port, which stay open across the exec.
     var listeners: [Int32] = []
-    /// A standby's last known lag. The next agent knows it again only when it has heard the primary.
+    /// This standby's last known replication lag, in bytes; nil if it is unknown. Without this value, the
+    /// next agent would not know the lag until it hears from the primary.
     var lagBytes: UInt64?
     var receivedLagBytes: UInt64?
 
     private static func path(_ runtime: String) -> String { runtime + "/handover" }
 
+    /// Runs `program`, and returns whether it supports the format of the handover file.
     static func isTaken(by program: String, until deadline: Deadline) throws -> Bool {
         let answer = try ChildProcess.run(program, [question], until: deadline)
         return answer.exit == .status(0) && answer.output == format
     }
 
-    /// Leaves the handover for the next program of this process.
+    /// Writes the handover file, and marks the listening sockets to stay open across the coming exec.
     func leave(in runtime: String) throws(SystemError) {
         var lines = ["process \(getpid())"] + listeners.map { "listener \($0)" }
         if let lagBytes { lines.append("lag \(lagBytes)") }
@@ -32,8 +36,11 @@ struct Handover {
         for listener in listeners { _ = fcntl(listener, F_SETFD, 0) }
     }
 
-    /// Takes what was left for this process; empty after an ordinary start. It must be called before any
-    /// socket is opened, which might get a number that an outdated file names.
+    /// Reads and removes the handover file that was written for this process. After an ordinary start the
+    /// result is empty.
+    ///
+    /// Call this before opening any socket. Otherwise a new socket could get a descriptor number that an
+    /// outdated file lists, and be mistaken for an inherited listener.
     static func take(from runtime: String) -> Handover {
         guard Files.exists(path(runtime)) else { return Handover() }
         var lines: [[Substring]] = []

@@ -2,28 +2,33 @@ import Config
 import Glibc
 import Platform
 
-/// The agent that would start now: the binary on disk, with the settings on disk. Each method may wait.
+/// Predicts whether the agent could be restarted now, with the binary and the settings that are on disk.
+/// Every method may block.
 struct NextStart {
     let running: Configuration
     let asked: AgentArguments
 
     static let timeout = Duration.seconds(10)
 
-    /// The path of the binary, where a package may have put another file than this process came from.
+    /// The path of the agent's binary. A package upgrade may have replaced the file since this process
+    /// started.
     static var binary: String { ProcessTable.program(getpid())?.path ?? CommandLine.arguments[0] }
 
-    /// That binary may know settings that this one does not, so it is left to judge them.
+    /// The settings on disk, read without rejecting any. The installed binary may know settings that the
+    /// running agent does not, so validation is left to that binary.
     var settings: Configuration { Configuration.readLeniently(Program.sources(asked)) }
 
-    /// Why it would not start, or not as this member.
+    /// Returns the reasons why the installed binary would fail to start, or would not return as the same
+    /// cluster member. The binary is run with `--check-config`.
     ///
-    /// - Throws: when the binary gives no verdict.
+    /// - Throws: an error if the binary can't be run or does not finish in time.
     func problems() throws -> [String] {
         let (path, deadline) = (Self.binary, Deadline.after(Self.timeout))
         guard Files.exists(path) else { return ["\(path) is missing"] }
         let arguments = Array(CommandLine.arguments.dropFirst()) + ["--check-config"]
         let (exit, _, error) = try ChildProcess.run(path, arguments, until: deadline)
-        // The binary may be of a release that does not compare, or may look in another runtime directory.
+        // The binary may have accepted the settings without comparing them with the running ones: its release
+        // may lack that check, or it may use another runtime directory. So they are compared here too.
         if exit == .status(0) { return ChangeCheck(running: running, next: settings).problems }
         if deadline.isPast { throw Failure("\(path) --check-config did not finish in time") }
         let prefix = "matriarchd: "
@@ -32,7 +37,8 @@ struct NextStart {
         return named.map { String($0.dropFirst(prefix.count)) }
     }
 
-    /// Why it can't take this process over either.
+    /// Returns the reasons why the installed binary can't replace this process by an exec. These are the
+    /// `problems`, and also a change of `runtime_directory`.
     func obstaclesToReplacement() throws -> [String] {
         let lost = running.changes(to: settings).filter { $0.key == "runtime_directory" }
         return try problems() + lost.map(\.description)

@@ -3,12 +3,15 @@ import Control
 import Glibc
 import Platform
 
-/// Asks the peers' status pages which system identifier the cluster has, before a standby is adopted.
+/// Fetches the cluster's Postgres system identifier from the peers' HTTP status pages, before the data
+/// directory of a standby is adopted.
 ///
-/// This only spares the operator a detour: an agent never uses or deletes the data of another system.
+/// The lookup only lets the operator see a mismatch early. Safety does not depend on it, because an agent
+/// never uses or deletes data that has another system identifier.
 struct PeerSystem {
     let configuration: Configuration
 
+    /// The fields of a peer's `/status` response that the lookup needs.
     private struct Status: Decodable {
         let cluster: String
         let system: String?
@@ -22,7 +25,8 @@ struct PeerSystem {
     private static let timeout = Duration.seconds(2)
     private static let mostBytes = 1 << 20
 
-    /// Nil when no peer knows it, as before the primary is adopted.
+    /// The cluster's system identifier; nil if no peer reports one, for example before the primary is
+    /// adopted.
     var identifier: String? {
         for peer in configuration.peers {
             guard let status = status(of: peer.host), status.cluster == configuration.clusterName else {

@@ -2,20 +2,22 @@ import Config
 import Control
 import Platform
 
-/// Tests the ports of Postgres and the proxy, so that a port in use stops the node's start and not its first
-/// failover.
+/// Checks that the ports of Postgres and the proxy are free. A port that is in use then fails the node's
+/// start, instead of going unnoticed until the first failover.
 struct PortCheck {
-    /// How long an exiting Postgres or proxy may still hold its port.
+    /// How long to wait for an exiting Postgres or proxy to release its port.
     private static let timeout = Duration.seconds(3)
     private static let pollInterval = Duration.milliseconds(50)
 
     let configuration: Configuration
 
-    /// - Throws: which setting, address and port, and what would be right.
+    /// Checks each port that Postgres or the proxy will need.
+    ///
+    /// - Throws: an error that names the setting, the address and the port, and says how to fix the problem.
     func run() throws(StartError) {
         let ports = configuration.portsToTake
-        // If Postgres already runs, the agent is returning to a working node, and must not give up over the
-        // proxy's port.
+        // `postgres_port` is missing from the list if Postgres is already running. The agent is then
+        // restarting on a working node, and must not fail merely because the proxy's port is in use.
         guard ports.contains(where: { $0.setting == "postgres_port" }) else { return }
         for (setting, port) in ports { try require(setting, port) }
     }

@@ -6,7 +6,8 @@ import Platform
 
 /// Runs what the command line of `matriarchd` asks for, and returns the exit code.
 enum Program {
-    /// EX_CONFIG, for errors that an edit, a chown or a free port fixes.
+    /// The exit code EX_CONFIG. It is used for errors that the operator fixes by editing the configuration,
+    /// changing a file's owner or freeing a port.
     static let configurationExit: Int32 = 78
 
     static func run(_ arguments: [String]) -> Int32 {
@@ -36,7 +37,8 @@ enum Program {
             machine: LocalMachine.facts, files: LocalMachine.files, path: asked.path, flags: asked.flags)
     }
 
-    /// Runs `body` with the settings, unless they are refused.
+    /// Reads the configuration and runs `body` with it. If the configuration is invalid, prints the errors
+    /// and returns `configurationExit` instead.
     private static func configured(
         by sources: ConfigurationSources, _ body: (Configuration, [ConfigurationNotice]) -> Int32
     ) -> Int32 {
@@ -75,7 +77,8 @@ enum Program {
                 configuration: configuration, directory: directory, isCheck: isCheck,
                 mayStop: asked.modifiers.contains(.stop)
             ).run()
-            // So `matriarch adopt --json` asks for JSON.
+            // `matriarch adopt --json` requests JSON output by passing the flag `log_format` with the value
+            // `json`.
             if asked.flags.contains(where: { $0.key == "log_format" && $0.value == "json" }) {
                 do { StandardOutput.write(try JSON.text(of: report) + "\n") } catch {
                     StandardOutput.complain(
@@ -102,7 +105,9 @@ enum Program {
         }
     }
 
-    /// The state directory says which Postgres the guard is to run. The agent tells what is waited for.
+    /// Blocks until this node's disks are mounted. The guard can't start earlier, because the state directory
+    /// determines which Postgres program it runs. Nothing is logged here, because the agent reports the
+    /// missing disk.
     private static func awaitDisks(_ asked: AgentArguments) {
         while case .ok(let configuration, _) = Configuration.read(sources(asked)),
             Disks(configuration, file: asked.path).missing() != nil
@@ -111,9 +116,11 @@ enum Program {
         }
     }
 
-    /// Executes the guard or the proxy for its systemd unit, with the same configuration as the agent.
+    /// Replaces this process with the guard or the proxy, using the same configuration as the agent. The
+    /// systemd units of those two programs start them this way.
     ///
-    /// - Returns: only when that failed, or when the settings want no such program.
+    /// - Returns: an exit code. The function returns only if the exec failed, or if the program is switched
+    ///   off on this node.
     private static func become(
         _ asked: AgentArguments, _ choose: (Configuration) throws -> Sidecar?
     ) -> Int32 {
@@ -133,7 +140,8 @@ enum Program {
         }
     }
 
-    /// EX_UNAVAILABLE; the unit of the proxy counts it as a success and starts none.
+    /// The exit code EX_UNAVAILABLE, for a guard or proxy that is switched off on this node. Their systemd
+    /// units treat this code as success, and do not restart the program.
     private static let notWantedExit: Int32 = 69
 
     private static func refuse(_ errors: [ConfigurationError]) -> Int32 {

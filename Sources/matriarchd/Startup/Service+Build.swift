@@ -17,7 +17,7 @@ extension Service {
         for notice in loaded.notices { Log.warning(notice) }
         try configuration.checkLease(in: loaded.durable)
         var instance = configuration.postgresInstance
-        // A witness runs no Postgres and needs none.
+        // Only a data node runs Postgres, so other kinds of node need no Postgres installation.
         if configuration.nodeKind == .data {
             let isMember = loaded.durable.hard.committed != nil
             if !isMember { try instance.forgetProgramsOfRemovedData() }
@@ -114,7 +114,8 @@ extension Service {
     private func health(_ instance: PostgresInstance, _ loop: EventLoop, _ to: AgentReference) throws
         -> HealthWatch
     {
-        // A pooler would log each connection that ends before its login.
+        // The readiness probe skips the proxy's port if a connection pooler is behind the proxy. The pooler
+        // would log every probe, because the probe disconnects without logging in.
         let port = configuration.proxyPoolerPort == 0 ? UInt16(clamping: configuration.proxyPort) : 0
         let probe = try ReadinessProbe(
             instance: instance, stateDirectory: configuration.stateDirectory,
@@ -162,8 +163,9 @@ extension Service {
         }
     }
 
-    /// A member whose Postgres can't keep commits waiting votes and follows, but does not lead in a quorum
-    /// mode. It is refused only if it would bootstrap a cluster in such a mode.
+    /// Checks that this Postgres installation can make commits wait for synchronous standbys. If it can't,
+    /// the member may still vote and be a standby, but can't be the primary in the modes `quorum` and
+    /// `quorum_strict`. The start fails only if this node would bootstrap a cluster in one of those modes.
     private func checkDurability(_ instance: PostgresInstance, _ settings: inout NodeSettings, isMember: Bool)
         throws(Failure)
     {
@@ -178,7 +180,7 @@ extension Service {
         }
     }
 
-    /// Admits one caller per interval, from any thread.
+    /// Lets at most one call through per interval. It may be used from any thread.
     private final class RateLimiter: Sendable {
         private let interval: Duration
         private let next = Atomic(Instant.distantPast)
@@ -192,9 +194,10 @@ extension Service {
         }
     }
 
-    /// Lets callbacks be created before the agent that they call.
+    /// A reference to the agent that is filled in later, so that callbacks can be created before the agent
+    /// that they call.
     private final class AgentReference: @unchecked Sendable {
-        // Only the control thread uses this property, because the callbacks are posted there.
+        // This property needs no lock, because all callbacks post their work to the control thread.
         var agent: Agent?
     }
 

@@ -7,9 +7,10 @@ import Platform
 import Postgres
 import Supervision
 
-/// Opens the listeners, handles signals and shuts down.
+/// Opens the agent's listening sockets, starts its components, handles signals and shuts the agent down.
 extension Service {
-    /// Opens every port before the node acts, so that a port in use stops the start.
+    /// Opens all listening sockets and installs the signal handlers. This happens before the node takes any
+    /// action, so that a port that is in use fails the start.
     func listen(_ loop: EventLoop, _ agent: Agent, _ handover: Handover) throws {
         try PortCheck(configuration: configuration).run()
         try agent.network.start()
@@ -49,14 +50,17 @@ extension Service {
         }
     }
 
-    /// Until this is called, checks wait in the kernel's queue: a late answer is better than a false one.
+    /// Starts answering HTTP health checks. Until then, their connections wait in the kernel's listen queue,
+    /// because a late answer is better than a wrong one.
     private func answerChecks() {
         agent?.publisher.onInformed = nil
         guard !isReplacing else { return }
         do { try web?.resume() } catch { Log.error("HTTP health checks can't be answered: \(error)") }
     }
 
-    /// Links the ports that this node has. The proxy's own socket goes before a link.
+    /// Creates symbolic links to the Unix sockets of Postgres and the proxy in the default socket directory,
+    /// for local clients that give no host. The proxy's port gets no link if the proxy has its own socket in
+    /// that directory.
     private func linkSockets() {
         guard configuration.nodeKind == .data, !configuration.mayShareMachine else { return }
         let isProxys = configuration.proxySocketDirectory.map { Files.isSame($0, SocketLinks.usualDirectory) }
@@ -75,7 +79,8 @@ extension Service {
         try agent.states.start()
         agent.guardKeeper.connect()
         agent.proxyLink?.start()
-        // Under systemd a proxy outlives the restart that turns it off.
+        // Under systemd the proxy keeps running while the agent restarts. So if the new settings turn the
+        // proxy off, the agent must terminate it.
         if agent.proxyLink == nil,
             let proxy = Sockets.listener(at: configuration.runtimeDirectory + "/proxy.sock")
         {
@@ -111,7 +116,8 @@ extension Service {
         }
     }
 
-    /// Takes what may change at once, reports the rest as pending; a bad file changes nothing.
+    /// Handles SIGHUP: rereads the configuration and applies the settings that can change at run time. Other
+    /// changes are logged as pending. An invalid configuration changes nothing.
     private func reload(_ agent: Agent) {
         switch Configuration.read(Program.sources(asked)) {
         case .refused(let errors):
@@ -128,10 +134,11 @@ extension Service {
         }
     }
 
-    /// SIGUSR2: the binary on disk takes over this process; guard, Postgres and proxy stay as they are.
+    /// Handles SIGUSR2: replaces this process with the `matriarchd` binary on disk. The guard, Postgres and
+    /// the proxy keep running.
     ///
     /// The new binary first checks the configuration in a child process, because nothing would renew the
-    /// lease if it failed to start.
+    /// primary's lease if the new agent failed to start.
     private func replaceBinary(_ agent: Agent) {
         let next = NextStart(running: configuration, asked: asked)
         BackgroundJob("successor", on: agent.loop).run({ try Service.examine(next) }) {
@@ -148,18 +155,21 @@ extension Service {
         }
     }
 
-    /// Lets the checks that are under way end, and then executes the binary on disk.
+    /// Gives running HTTP health checks a moment to finish, and then executes the binary on disk.
     private func giveWay(_ agent: Agent, withHandover: Bool) {
         guard !isReplacing else { return }
         isReplacing = true
         if withHandover { web?.pause() }
         agent.loop.after(Service.flushTime) { [unowned self] in
-            // The next agent would not know that it is to stop.
+            // The exec is skipped if a stop was requested, because the new agent would not know of that
+            // request.
             if !isStopping {
                 if withHandover { leaveHandover(agent.publisher.published.value) }
                 Log.notice("replacing this agent process with the installed matriarchd binary")
                 Service.replaceProcess()
-                // Taking it back closes the listeners on a later exec, which may be of an older release.
+                // The exec has failed. Reading the handover file back marks the listening sockets
+                // close-on-exec again. A later exec may run an older release that does not expect to inherit
+                // them.
                 _ = Handover.take(from: configuration.runtimeDirectory)
             }
             Log.error(
@@ -182,6 +192,7 @@ extension Service {
         }
     }
 
+    /// Whether the installed binary can replace the running agent, and if not, why.
     private enum Successor {
         case able(takesHandover: Bool)
         case unable(String)
@@ -194,25 +205,31 @@ extension Service {
         return .able(takesHandover: try Handover.isTaken(by: NextStart.binary, until: deadline))
     }
 
-    /// Re-executes the agent. It returns only on failure, which it logs.
+    /// Re-executes the agent from the binary on disk. The function returns only if the exec fails, and logs
+    /// the error.
     static func replaceProcess() {
         Log.flush()
         let error = ChildProcess.become(NextStart.binary, CommandLine.arguments)
         Log.error("the installed matriarchd binary can't be run: \(error)")
     }
 
-    /// systemd restarts an agent whose control thread no longer turns, and ends one that stops for too long.
+    /// Sends keep-alive messages to systemd's watchdog from the control thread, so that systemd restarts the
+    /// agent if that thread hangs. During a shutdown it also extends the stop timeout, after which systemd
+    /// would kill the agent.
     func keepWatchdogFed(_ loop: EventLoop) {
-        // Without a watchdog the timer still runs, because a stop must extend its timeout.
+        // The timer runs even if the unit has no watchdog, because a shutdown must still extend systemd's
+        // stop timeout.
         let interval = Systemd.watchdogInterval ?? Service.usualWatchdog
         manager?.tell("WATCHDOG=1")
-        // A stop takes as long as the switchover and Postgres' shutdown; both are bounded by settings.
+        // A shutdown includes a switchover and the shutdown of Postgres. Extending systemd's timeout is safe,
+        // because the agent's own settings limit both.
         if isStopping { manager?.tell("EXTEND_TIMEOUT_USEC=\(interval.milliseconds * 2000)") }
         loop.after(interval / 3) { [weak self] in self?.keepWatchdogFed(loop) }
     }
 
-    /// Shuts down after Postgres has stopped. The guard ends too, the proxy if the agent started it, and
-    /// the last messages to the peers get a moment to be sent.
+    /// Shuts the agent down after Postgres has stopped. The guard is terminated too, and so is the proxy if
+    /// the agent started it. The event loop runs a moment longer, so that the last messages to the peers are
+    /// sent.
     private func end(_ loop: EventLoop, _ agent: Agent) {
         agent.guardKeeper.leave()
         agent.proxyLink?.leave()
@@ -229,8 +246,9 @@ extension Service {
     }
 
     private static let flushTime = Duration.milliseconds(100)
-    /// After this long the checks are answered with whatever is known.
+    /// The longest time for which a starting agent delays HTTP health checks. After that, it answers them
+    /// even if it has not finished inspecting the node.
     private static let inspectionTime = Duration.seconds(3)
-    /// WatchdogSec= of the package's unit.
+    /// The value of `WatchdogSec=` in the packaged systemd unit.
     private static let usualWatchdog = Duration.seconds(10)
 }

@@ -4,7 +4,8 @@ import HTTP
 import Peers
 import Platform
 
-/// The agent's process from start to exit: it builds the parts, connects them and runs the loop.
+/// The agent's process from start to exit. This class builds the agent's components, connects them and runs
+/// the event loop.
 final class Service {
     static let handledSignals = [SIGTERM, SIGINT, SIGHUP, SIGUSR1, SIGUSR2]
 
@@ -25,7 +26,8 @@ final class Service {
         disks = Disks(configuration, file: asked.path)
     }
 
-    /// Returns 0 after SIGTERM or a release, 78 for a configuration error, and 1 otherwise.
+    /// Runs the agent until it exits, and returns the exit code. The code is 0 after SIGTERM or `matriarch
+    /// release`, 78 for a configuration error, and 1 for any other failure.
     func run() -> Int32 {
         SignalWatch.block(Service.handledSignals)
         let handover = Handover.take(from: configuration.runtimeDirectory)

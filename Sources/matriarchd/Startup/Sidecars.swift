@@ -3,23 +3,28 @@ import Glibc
 import Platform
 import Postgres
 
-/// The guard or the proxy, which both outlive the agent: the program and its arguments on this node.
+/// The program name and arguments of a process that runs beside the agent and survives its restarts. There
+/// are two such sidecars: the guard (the parent process of Postgres) and the proxy.
 ///
-/// systemd starts a sidecar through `matriarchd --run-…` if it has a unit. Otherwise the agent does.
+/// If a sidecar has its own systemd unit, systemd starts it through `matriarchd --run-…`. Otherwise the agent
+/// starts it.
 struct Sidecar {
     /// The directory where packages install the sidecars.
     private static let libexec = "/usr/libexec/matriarch"
 
     let program: String
-    /// Flags and their values in turn.
+    /// The command-line arguments, in which each flag is followed by its value.
     let arguments: [String]
-    /// The flags that a process with these settings must not have.
+    /// The optional flags that the current settings leave out. A running process that has one of them was
+    /// started with other settings.
     var absent: [String] = []
 
-    /// Whether the agent starts guard and proxy itself, as without a service manager.
+    /// Whether the agent starts the guard and the proxy itself, because they have no systemd units of their
+    /// own.
     static var areStartedByAgent: Bool { ChildProcess.ownEnvironment["MATRIARCH_UNITS"] != "separate" }
 
-    /// Finds the program beside the agent's binary in a build tree, and otherwise in libexec.
+    /// Returns the path of `program`. It searches the directory in `MATRIARCH_LIBEXEC`, then the directory of
+    /// the agent's binary (as in a build tree), and then `libexec`.
     static func path(of program: String) throws -> String {
         var candidates: [String] = []
         if let directory = ChildProcess.ownEnvironment["MATRIARCH_LIBEXEC"] {
@@ -39,22 +44,24 @@ struct Sidecar {
         ProcessTable.program(getpid()).map { Files.directory(of: $0.path) }
     }
 
-    /// Starts the sidecar in a session of its own. It logs where the agent logs.
+    /// Starts the sidecar as a detached process in a new session. The sidecar writes its log to the same
+    /// place as the agent.
     func start() throws {
         let path = try Sidecar.path(of: program)
         _ = try ChildProcess.spawn(executable: path, arguments: arguments, detached: true)
         Log.info("started \(program)")
     }
 
-    /// Replaces this process by the sidecar.
+    /// Replaces the current process with the sidecar, by an exec.
     ///
-    /// - Returns: why that failed.
+    /// - Returns: the error of the exec. The function does not return if the exec succeeds.
     func takeOver() throws -> SystemError {
         let path = try Sidecar.path(of: program)
         return ChildProcess.become(path, [path] + arguments)
     }
 
-    /// Whether a running process was started with other settings than these. Additional flags are ignored.
+    /// Returns whether the running process was started with settings that differ from `arguments`. Extra
+    /// flags of the process are ignored, unless they are listed in `absent`.
     func hasOtherSettings(_ process: Int32) -> Bool {
         guard let running = ProcessTable.arguments(process) else { return false }
         if running.contains(where: absent.contains) { return true }
@@ -80,12 +87,14 @@ extension Configuration {
         return program
     }
 
-    /// Nil on a released node.
+    /// Returns the guard's program and arguments, or nil if `matriarch release` has taken this node out of
+    /// Matriarch's control.
     func guardSidecar() throws -> Sidecar? {
         isReleased ? nil : Sidecar(program: "matriarch-guard", arguments: try guardProgram().arguments)
     }
 
-    /// Nil when the proxy is turned off, and on a released node, whose Postgres has the port.
+    /// The proxy's program and arguments. The value is nil if the proxy is turned off. It is also nil after
+    /// `matriarch release`, because Postgres itself then listens on the proxy's port.
     var proxySidecar: Sidecar? {
         guard hasProxy, !isReleased else { return nil }
         let always = [
@@ -93,7 +102,8 @@ extension Configuration {
             String(proxyPort), "--read-port", String(proxyReadonlyPort), "--hold-time",
             "\(proxyHoldTime.milliseconds)ms", "--hold-limit", String(proxyHoldLimit),
         ]
-        // Unset options are left out, so that a proxy of an earlier version need not be restarted.
+        // Options that are not set are left off the command line. A running proxy of an earlier version,
+        // which lacks those flags, then still matches the settings and need not be restarted.
         let options = [
             ("--socket-directory", proxySocketDirectory),
             ("--pooler-port", proxyPoolerPort == 0 ? nil : String(proxyPoolerPort)),

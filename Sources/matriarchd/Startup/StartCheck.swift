@@ -7,6 +7,7 @@ import Platform
 import Postgres
 import Supervision
 
+/// Checks whether the agent can start with this configuration and with the files on this node.
 extension Configuration {
     var postgresInstance: PostgresInstance {
         var instance = PostgresInstance(self)
@@ -22,8 +23,8 @@ extension Configuration {
         return instance
     }
 
-    /// Checks that this node bootstraps alone, so that no election decides whose data the cluster starts
-    /// with.
+    /// Checks that this node is a data node that bootstraps the cluster alone. If several nodes bootstrapped
+    /// together, an election would decide whose data the cluster starts with.
     func checkBootstrapsAlone() throws(StartError) {
         guard bootstrapExpect == 1 else {
             throw StartError(
@@ -45,12 +46,14 @@ extension Configuration {
         }
     }
 
-    /// Checks that a node that has never run may bootstrap. Afterwards the cluster's document counts.
+    /// Checks that the bootstrap settings are usable, if the agent has never run on this node. Once the node
+    /// has a state file, the cluster's shared state applies instead of those settings.
     func checkBootstrap() throws(StartError) {
         if let obstacle = obstacleToBootstrap, stateSlots.isEmpty { throw StartError("\(obstacle)") }
     }
 
-    /// Checks that the watchdog fits the lease: the cluster's, or else the setting's.
+    /// Checks that the lease is long enough for the timeout of the watchdog device. The lease duration comes
+    /// from the stored cluster state, or from `lease_duration` if the node is in no cluster yet.
     func checkLease(in state: DurableState?) throws(StartError) {
         let document = state?.hard.committed?.document
         guard let refusal = refusal(ofLease: document?.lease ?? leaseDuration) else { return }
@@ -61,16 +64,17 @@ extension Configuration {
         throw StartError(refusal + (document == nil ? "" : remedy))
     }
 
-    /// For --check-config: the problems that would stop the start although every setting is valid. Nothing is
-    /// created.
+    /// Returns the problems that would stop the agent from starting although every setting is valid.
+    /// `--check-config` uses this function, which creates no files.
     ///
-    /// matriarchd never runs as root. So root checks files with the rights of the agent's user, and leaves
-    /// out the directories, which systemd may have yet to make.
+    /// matriarchd never runs as root. So if the caller is root, files are checked with the permissions of the
+    /// agent's user. Missing directories are then not reported, because systemd may not have created them
+    /// yet.
     func startProblems() -> [String] {
         let isRoot = geteuid() == 0
         var problems: [String] = []
         do throws(Failure) {
-            // A witness runs no Postgres.
+            // Only a data node runs Postgres.
             if nodeKind == .data {
                 if isRoot {
                     try postgresInstance.checkPrograms()
@@ -101,7 +105,10 @@ extension Configuration {
         return problems
     }
 
-    /// - Throws: why the state that is there would stop the start: another version may have written it.
+    /// Reads the agent's state from `state_directory`, and returns nil if there is none.
+    ///
+    /// - Throws: an error if the state would stop the agent from starting: it is damaged, belongs to another
+    ///   node, or can't be decoded, for example because another version wrote it.
     func storedState() throws(StartError) -> DurableState? {
         let name = "the state in \(stateDirectory)"
         var file = TwoSlotFile(directory: stateDirectory)

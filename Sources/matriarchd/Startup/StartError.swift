@@ -1,4 +1,5 @@
-/// An error that stops the agent's start with exit code 78. An edit, a chown or a free port fixes it.
+/// An error that stops the agent's start with exit code 78. The operator fixes it, for example by editing the
+/// configuration, changing a file's owner or freeing a port.
 struct StartError: Error, CustomStringConvertible {
     let description: String
 

@@ -2,7 +2,7 @@
 /// after it has sent SIGUSR2, so the field's name and values must not change.
 enum StartOutcome: String {
     case done
-    /// The running agent was not replaced, and continues.
+    /// The agent was asked to re-execute itself but could not, so the old process keeps running.
     case refused
     case failed
 

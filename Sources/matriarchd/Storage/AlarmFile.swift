@@ -2,10 +2,11 @@ import Control
 import Platform
 import Supervision
 
-/// Keeps the open alarms for the next agent, in `alarms.json`. Without that file they are raised again.
+/// Saves the active alarms in `alarms.json`, so that a restarted agent does not raise the same alarms again.
 final class AlarmFile {
+    /// The content of `alarms.json`.
     struct Content: Codable {
-        /// In seconds since 1970.
+        /// When the file was written, in seconds since 1970.
         var written: Int64
         var memory: AlarmMemory
     }
@@ -35,7 +36,8 @@ final class AlarmFile {
         return content.memory
     }
 
-    /// Called after each step. One write is under way at a time.
+    /// Writes the file on a worker thread if the node's alarms have changed. At most one write runs at a
+    /// time. The agent calls this after every event that the node handles.
     func follow(_ node: Node) {
         let revision = node.alarmRevision
         guard revision != writtenRevision, nextWrite.isPast else { return }

@@ -3,19 +3,21 @@ import Control
 import Platform
 import Supervision
 
-/// A member's state directory that was copied together with its data. An agent that started with it would
-/// claim to be that member.
+/// A state directory that was copied from a member together with its data directory. An agent that started
+/// with this state would claim to be that member.
 struct CopiedState {
     let path: String
-    /// Nil when the state can't be read.
+    /// The decoded state; nil if the state files can't be read.
     private let state: DurableState?
-    /// Keeps an agent from starting meanwhile.
+    /// The lock on the state directory. It keeps an agent from starting while this value exists.
     private let lock: FileLock
 
     private static let slots = ["state.a", "state.b"]
 
-    /// - Returns: nil where there is no state.
-    /// - Throws: when an agent uses the directory.
+    /// Locks the state directory at `path` and reads its state.
+    ///
+    /// - Returns: nil if the directory has no state files.
+    /// - Throws: an error if a running agent uses the directory.
     static func find(in path: String) throws -> CopiedState? {
         guard slots.contains(where: { Files.exists("\(path)/\($0)") }) else { return nil }
         let lock: FileLock
@@ -35,13 +37,16 @@ struct CopiedState {
 
     var document: ClusterDocument? { state?.hard.committed?.document }
 
+    /// Whether the copy was taken while the member was being cloned or rewound, so that its data is
+    /// inconsistent.
     var isTorn: Bool { state?.data.state == .cloning || state?.data.state == .rewinding }
 
-    /// Moves the files into a directory inside, since the state directory may be a mount point. The slots go
-    /// last, so that a repeated run finds the rest.
+    /// Moves the files into the subdirectory `name`. The state directory itself is not renamed, because it
+    /// may be a mount point. `state.a` and `state.b` are moved last, so that a run after an interruption
+    /// still detects the copied state and moves the remaining files.
     ///
-    /// - Parameter spared: files that the configuration names.
-    /// - Returns: where the files are now.
+    /// - Parameter spared: the paths of files that stay in place, because the configuration refers to them.
+    /// - Returns: the path of the subdirectory.
     func setAside(as name: String, sparing spared: [String]) throws -> String {
         let aside = "\(path)/\(name)"
         try Files.makeDirectory(aside)

@@ -9,16 +9,17 @@ final class CredentialFiles {
     private let loop: EventLoop
     private let operatorPath: String
     private let replicationPath: String
-    /// The password files that the configuration names. They are written only if they do not exist, also
-    /// after a rotation: they are the operator's, and count only at bootstrap.
+    /// The password files that the configuration names. They belong to the operator and are used only at
+    /// bootstrap. So the agent creates them if they are missing, but never overwrites them, even after a
+    /// password rotation.
     private let named: (operatorFile: String?, replicationFile: String?)
     private let retryEvery: Duration
-    /// The credentials of the committed document.
+    /// The credentials that the cluster has committed, which the files should hold; nil until they are known.
     private var wanted: Credentials?
     private var stored: Credentials?
     private var isBusy = false
     private var retry: TimerID?
-    /// Why the last attempt failed.
+    /// Why the last attempt to write the files failed; nil if it succeeded.
     private(set) var writeFailure: String?
 
     init(_ configuration: Configuration, loop: EventLoop, retryEvery: Duration = .seconds(10)) {
@@ -42,13 +43,16 @@ final class CredentialFiles {
             failure: writeFailure)
     }
 
-    /// This file exists once the replication password has changed on this node. The document forgets that.
+    /// The path of a marker file that is created when the replication password changes on this node. The
+    /// marker is needed because the cluster's shared state does not keep a lasting record of the rotation.
     private var rotationMark: String { replicationPath + ".rotated" }
 
-    /// Reads the disk, so it is for the start of the agent.
+    /// Returns whether the replication password has ever changed on this node. This function accesses the
+    /// disk, so call it only while the agent starts.
     func wasReplicationRotated() -> Bool { Files.exists(rotationMark) }
 
-    /// Writes the files on a short-lived thread, since that is normally needed once per run of the agent.
+    /// Writes the password files on a short-lived thread. A permanent thread would be wasted, because the
+    /// files are normally written only once per run of the agent.
     private func write(_ credentials: Credentials) {
         isBusy = true
         if let timer = retry.take() { loop.cancel(timer) }
@@ -86,7 +90,9 @@ final class CredentialFiles {
         }
     }
 
-    /// - Returns: why that failed.
+    /// Writes each pair's password to its path, unless the file already has that content.
+    ///
+    /// - Returns: the error message if a write failed; nil otherwise.
     private static func store(_ files: [(String, String)]) -> String? {
         do {
             for (path, password) in files {

@@ -5,19 +5,24 @@ import Glibc
 import Platform
 import Synchronization
 
-/// Which disks hold this node's directories, and whether they are mounted.
+/// Tracks which disks hold this node's directories, and checks that those disks are mounted.
 ///
-/// A directory whose disk is missing looks like that of a new machine. So the mount points are recorded on
-/// another disk, and /etc/fstab speaks for the directories that are empty.
+/// A directory on an unmounted disk looks empty, as on a new machine. To tell the two cases apart, the agent
+/// records each directory's mount point in a `.disks` file on another disk. For an empty directory it also
+/// consults /etc/fstab.
 final class Disks: Sendable {
+    /// One of this node's directories, with the mount point of its disk.
     struct Place: Hashable, Codable, Sendable {
-        /// A setting's name, `pg_wal` or `tablespace`.
+        /// What the directory is for: the name of a setting such as `data_directory`, or `pg_wal`, or
+        /// `tablespace`.
         var use: String
         var path: String
-        /// Nil on the root disk, and on the disk of the configuration file.
+        /// The mount point of the directory's disk. It is nil if the directory is on the root file system, or
+        /// on the same disk as the configuration file.
         var mount: String?
     }
 
+    /// Describes a disk that is not mounted, and what the operator can do about it.
     struct Missing: Hashable, Sendable {
         let reason: String
         let remedy: String
@@ -25,18 +30,20 @@ final class Disks: Sendable {
         var text: String { "\(reason); \(remedy)" }
     }
 
-    /// The package makes it: the agent's unit may not write in /etc.
+    /// The preferred directory for the `.disks` file. The package creates it, because the agent's systemd
+    /// unit may not write to /etc.
     static let packagedDirectory = "/var/lib/matriarch-disks"
 
     private let configured: [Place]
     private let data: String?
     private let configurationFile: String?
-    /// Where the record may be, the best place first.
+    /// The possible paths of the `.disks` file, in order of preference.
     private let files: [String]
-    /// What was recorded last; nil before the first time.
+    /// The directories and mount points that `record` saw last; nil before its first call.
     private let known = Mutex<[Place]?>(nil)
 
-    /// - Parameter directories: where the record may be, if not in the usual places.
+    /// - Parameter directories: the directories in which the `.disks` file may be stored; nil for the default
+    ///   directories.
     init(_ configuration: Configuration, file: String?, directories: [String]? = nil) {
         data = configuration.nodeKind == .data ? configuration.dataDirectory : nil
         let paths: [(use: String, path: String?)] = [
@@ -54,11 +61,11 @@ final class Disks: Sendable {
 
     private static var home: String? { getpwuid(geteuid()).map { String(cString: $0.pointee.pw_dir) } }
 
-    /// The first disk that must be mounted before this node may act; nil when all are.
+    /// Returns the first disk that this node needs and that is not mounted, or nil if all are mounted.
     func missing() -> Missing? {
         do {
             let places = places()
-            // Looking into a directory sets an automount off.
+            // Accessing each directory first makes the automounter mount its disk.
             for place in places { _ = Files.exists(place.path + "/.") }
             return try missing(of: places, mounted: .mounted(), declared: .declared())
         } catch {
@@ -97,10 +104,11 @@ final class Disks: Sendable {
         return nil
     }
 
-    /// The configured directories, and those that the data directory links to.
+    /// Returns the configured directories, and the targets of the symbolic links for `pg_wal` and the
+    /// tablespaces.
     func places() -> [Place] {
         guard let data else { return configured }
-        // A data directory that is absent or unreadable names no tablespaces.
+        // If the data directory is missing or unreadable, it is treated as having no tablespaces.
         let tablespaces = (try? Files.list(data + "/pg_tblspc")) ?? []
         let links =
             [("pg_wal", data + "/pg_wal")] + tablespaces.map { ("tablespace", "\(data)/pg_tblspc/\($0)") }
@@ -113,7 +121,8 @@ final class Disks: Sendable {
             }
     }
 
-    /// The entries that still matter. Without data that includes the tablespaces, which a clone brings back.
+    /// Returns the entries of a `.disks` file whose directories are among `places`. While the data directory
+    /// is empty, all tablespace entries are returned too, because a clone will recreate those tablespaces.
     private func recorded(in file: String, among places: [Place]) throws -> [Place] {
         let bytes = try Files.readAll(file, limit: 1 << 20)
         guard let entries = JSON.read([Place].self, from: bytes) else {
@@ -130,13 +139,15 @@ final class Disks: Sendable {
         return names.allSatisfy { $0 == "lost+found" }
     }
 
-    /// Records the mount points when the agent starts, and when a directory is added or dropped. A directory
-    /// keeps its entry when its disk is unmounted under the running agent. It may wait for a disk.
+    /// Writes the mount points to the `.disks` file when the agent starts, and whenever a directory has been
+    /// added or dropped. A directory keeps its recorded mount point if its disk is unmounted while the agent
+    /// runs. This function may block on a disk.
     func record(mounted: () throws -> MountTable = { try .mounted() }) {
         var places = places()
         let before = known.withLock { $0 }
         if let before {
-            // The links are out of sight while the data is replaced, or its disk is gone.
+            // The data directory is empty while a clone replaces it or its disk is unmounted. Its symbolic
+            // links can't be read then, so the record stays as it is.
             if data.map(Self.isEmpty) ?? false { return }
             if before.map(\.path) == places.map(\.path) { return }
         }

@@ -1,8 +1,9 @@
 import Platform
 
-/// The mount points of this machine: those that are mounted, or those that /etc/fstab names.
+/// A list of this machine's mount points: either those that are currently mounted, or those that /etc/fstab
+/// lists.
 struct MountTable: Equatable {
-    /// Without the root, which is always there.
+    /// The paths of the mount points. The root file system is left out, because it is always mounted.
     let points: [String]
 
     static func mounted() throws(SystemError) -> MountTable {
@@ -18,8 +19,9 @@ struct MountTable: Equatable {
             .map { Self.resolved($0[1]) }.filter { $0 != "/" }
     }
 
-    /// Leaves out what only looks like a disk: the trigger of an automount, and a directory that is bound
-    /// onto itself, as systemd does for `ReadWritePaths=`.
+    /// Parses the text of /proc/self/mountinfo. Two kinds of entries are skipped, because they are not real
+    /// disks: automount triggers, and directories that are bind-mounted onto themselves, as systemd does for
+    /// `ReadWritePaths=`.
     init(mountInfo text: String) {
         let rows = Self.rows(text).filter { $0.count > 6 }
         let byID = Dictionary(rows.map { ($0[0], $0) }, uniquingKeysWith: { first, _ in first })
@@ -32,12 +34,14 @@ struct MountTable: Equatable {
         }.map { $0[4] }
     }
 
-    /// The innermost mount point above a path that is `resolved`; nil on the root disk.
+    /// Returns the innermost mount point that contains `path`, or nil if the path is on the root file system.
+    /// The path must already have been passed through `resolved`.
     func point(holding path: String) -> String? {
         points.filter { Self.parts(path).starts(with: Self.parts($0)) }.max { $0.count < $1.count }
     }
 
-    /// The path without symbolic links. Unlike `realpath` it takes one that leads nowhere.
+    /// Returns `path` with all symbolic links resolved. Unlike `realpath`, this function also accepts a path
+    /// that does not exist.
     static func resolved(_ path: String) -> String {
         var (done, left, links): ([String], [String], Int) = ([], parts(path), 0)
         while !left.isEmpty {
@@ -55,7 +59,7 @@ struct MountTable: Equatable {
         return joined(done)
     }
 
-    /// The kernel's limit.
+    /// The maximum number of symbolic links to follow in one path. Linux has the same limit.
     private static let mostLinks = 40
 
     private static func parts(_ path: String) -> [String] {
@@ -64,7 +68,8 @@ struct MountTable: Equatable {
 
     private static func joined(_ parts: [String]) -> String { "/" + parts.joined(separator: "/") }
 
-    /// Both tables write a blank or a backslash within a field in octal.
+    /// Splits the text of fstab or mountinfo into rows of fields. Both files write whitespace and backslashes
+    /// within a field as octal escapes, which are decoded here.
     private static func rows(_ text: String) -> [[String]] {
         let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")]
         return text.split(separator: "\n").map { line in

@@ -5,16 +5,19 @@ import Peers
 import Platform
 import Supervision
 
-/// The files that hold the cluster secret (peers: Rotation of the secret). Every method may wait for a disk.
+/// Reads and writes the files that hold the cluster secret (peers: Rotation of the secret). Every method may
+/// block on a disk.
 ///
-/// The agent may be unable to write `cluster_secret_file`, and a container's is made anew at each start. So
-/// the state directory has a copy of a rotated secret, and a note of the secret that the copy supersedes.
+/// The agent may be unable to write `cluster_secret_file`, and in a container that file is recreated at each
+/// start. So the state directory holds a copy of a rotated secret, and a second file that identifies the
+/// secret which the copy supersedes.
 struct SecretFiles: Sendable {
     let configured: String
     let copy: String
     private let note: String
 
-    /// A write of this size reaches the disk whole or not at all.
+    /// The size of a disk sector, in bytes. A write within one sector reaches the disk completely or not at
+    /// all.
     private static let sectorBytes = 512
 
     init(_ configuration: Configuration) {
@@ -23,7 +26,8 @@ struct SecretFiles: Sendable {
         note = configuration.stateDirectory + "/rotated.supersedes"
     }
 
-    /// The secret that counts when `cluster_secret_file` holds `found`.
+    /// Returns the secret to use if `cluster_secret_file` holds `found`. That is `found` itself, unless a
+    /// rotation has replaced it.
     func secret(inPlaceOf found: ClusterSecret, _ rotated: RotatedSecret?) throws -> ClusterSecret {
         let own = isSuperseded(found) ? try ClusterSecret.load(copy) : found
         return rotated?.successor(of: own) ?? own
@@ -33,11 +37,13 @@ struct SecretFiles: Sendable {
         (try? Files.readText(note)) == secret.keyIdentity + "\n" && Files.exists(copy)
     }
 
-    /// Stores the secret of a committed rotation.
+    /// Stores the secret of a committed rotation in the state directory and, if possible, in
+    /// `cluster_secret_file`.
     ///
     /// - Parameter first: the secret that `cluster_secret_file` held when the agent started.
-    /// - Returns: why `cluster_secret_file` lacks the secret; nil when it has it.
-    /// - Throws: when the copy can't be written.
+    /// - Returns: the reason why `cluster_secret_file` was not updated; nil if that file holds the new
+    ///   secret.
+    /// - Throws: an error if the files in the state directory can't be written.
     func store(_ secret: ClusterSecret, retired: [String], first: ClusterSecret) throws -> String? {
         if (try? ClusterSecret.load(copy)) != secret { try Files.replaceDurably(copy, secret.fileContent) }
         if first != secret, !isSuperseded(first) {
@@ -56,8 +62,8 @@ struct SecretFiles: Sendable {
         } catch { return "\(error)" }
     }
 
-    /// Writes in place, because the agent may write that file but not its directory. Owner, mode and links
-    /// stay as they are.
+    /// Overwrites `cluster_secret_file` in place. A rename is not possible, because the agent may have write
+    /// permission on the file but not on its directory. The file's owner, mode and links are preserved.
     private func overwrite(with secret: ClusterSecret) throws {
         let length = try Files.readAll(configured, limit: Self.sectorBytes).count
         var content = secret.fileContent
@@ -71,7 +77,8 @@ struct SecretFiles: Sendable {
         try system("fsync", configured) { fsync(file) }
     }
 
-    /// What `doctor` says of the rotated secret on the node of this name.
+    /// Returns the warnings of `matriarch doctor` about an incomplete rotation of the secret, as seen on the
+    /// member named `node`.
     func findings(_ document: ClusterDocument?, node: String, members: [StatusReport.Line]) -> [Finding] {
         guard let security = document?.security, let rotated = security.secret else { return [] }
         var findings: [Finding] = []
@@ -85,7 +92,8 @@ struct SecretFiles: Sendable {
                         + "which new members need, is in \(copy)",
                     remedy: "on that node, run: cp \(copy) \(configured)"))
         }
-        // A member that is there speaks for itself.
+        // Each reachable member that has not switched to the new secret reports that itself. The primary
+        // reports the unreachable ones.
         let isPrimary = document?.primaryMember?.name == node
         for member in members where security.behind.contains(MemberID(member.name)) {
             let text =
@@ -111,8 +119,8 @@ struct SecretFiles: Sendable {
 }
 
 extension RotatedSecret {
-    /// The document's secret, if `own` is that or one that it has replaced. Any other was put on this node by
-    /// an operator, and wins.
+    /// Returns the cluster's current secret if `own` is that secret, or a secret that a rotation has retired.
+    /// Otherwise returns nil: an operator must have put `own` on this node, so `own` takes precedence.
     func successor(of own: ClusterSecret) -> ClusterSecret? {
         own.hexadecimal == current || retired.contains(own.keyIdentity)
             ? ClusterSecret(hexadecimal: current) : nil

@@ -5,9 +5,12 @@ import Glibc
 import Platform
 import Supervision
 
-/// The member's stored state: the durable state in two slots, the promise in tmpfs, and the lock that keeps a
-/// second agent out.
+/// The agent's stored state on this node. It has three parts:
+/// - The durable state, in the two files `state.a` and `state.b`.
+/// - The promise, in tmpfs. A voter promises the Raft leader not to elect another member before a given time.
+/// - A lock that keeps a second agent from using the directory.
 struct StateDirectory {
+    /// The state that was read at the agent's start, with any warnings for the log.
     struct Loaded {
         var durable: DurableState
         var promise: Promise?
@@ -56,7 +59,8 @@ struct StateDirectory {
         return StartError("\(key) = '\(path)': \(error.reason): \(advice)")
     }
 
-    /// Loads the state, or creates a new instance where there is none. A corrupt state is never replaced.
+    /// Loads the state. If there is none, creates a fresh state with a new instance identifier. If both state
+    /// files are corrupt, this function throws and never replaces them.
     mutating func load(member: MemberID) throws -> Loaded {
         var loaded: Loaded
         switch try read() {
@@ -90,7 +94,8 @@ struct StateDirectory {
             }
         }
         loaded.promise = readPromise()
-        // This write reserves the space that later promises need.
+        // Writing the promise file now allocates its space, so that later writes succeed even if the file
+        // system is full.
         do { try store(loaded.promise) } catch let error as SystemError {
             throw Self.unusable("runtime_directory", runtime, error)
         }
@@ -123,7 +128,7 @@ struct StateDirectory {
         }
     }
 
-    /// The state of a new instance, with an identity that no peer has seen.
+    /// Returns an empty state with a new random instance identifier, which no peer has seen.
     static func fresh(_ member: MemberID, _ data: DataState, _ origin: Belonging?) -> DurableState {
         var state = DurableState(instance: SecureRandom.bytes(8).hexadecimal, member: member)
         state.data.state = data
@@ -135,13 +140,15 @@ struct StateDirectory {
 
     struct PromiseFile: Codable {
         var boot: String
-        /// The promise is nil while none was given; then nothing is known of this boot either.
+        /// The last promise; nil if none has been given since the machine booted. A restarted agent treats
+        /// nil like a reboot.
         var promise: Promise?
     }
 
     private var promisePath: String { "\(runtime)/promise.json" }
 
-    /// A promise counts only in the boot in which it was given, because its times are of the boot clock.
+    /// Returns the stored promise, or nil if there is none from the current boot. A promise from an earlier
+    /// boot is meaningless, because its times refer to the boot clock.
     private func readPromise() -> Promise? {
         guard let bytes = try? Files.readAll(promisePath, limit: 4096),
             let file = JSON.read(PromiseFile.self, from: bytes),
@@ -150,11 +157,12 @@ struct StateDirectory {
         return file.promise
     }
 
-    /// The file is padded with blanks to this size, so that a shorter promise overwrites a longer one.
+    /// The fixed size of the promise file, in bytes. The content is padded with spaces, so that a shorter
+    /// promise completely overwrites a longer one.
     private static let promiseBytes = 1024
 
-    /// Overwrites the promise in tmpfs at each heartbeat, without fsync. The write needs no new space, so a
-    /// full disk does not cost the member its vote.
+    /// Overwrites the promise file in tmpfs, without fsync. This happens at each heartbeat. The write needs
+    /// no new space, so the member can still vote when the file system is full.
     func store(_ promise: Promise?) throws {
         let text = try JSONEncoder().encode(PromiseFile(boot: boot, promise: promise))
         precondition(text.count <= Self.promiseBytes, "a promise of \(text.count) bytes")

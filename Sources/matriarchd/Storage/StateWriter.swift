@@ -2,28 +2,32 @@ import Platform
 import Supervision
 import Synchronization
 
-/// Writes the durable state on a thread of its own. A newer state replaces one that is not yet written.
+/// Writes the agent's durable state to disk on a dedicated thread. If several states are submitted during a
+/// write, only the newest is written next.
 final class StateWriter: Sendable {
+    /// The next state to write, which the control thread and the writer's thread share.
     private struct Pending {
         var newest: (state: DurableState, token: NodeToken)?
-        /// The instance was given up, so none of its states is written any more.
+        /// Whether the writer was closed, or the state was replaced by `startOver`. No further state may be
+        /// written then.
         var isOver = false
     }
 
-    /// How long a failed write waits before it is tried again.
+    /// The delay before a failed write is retried.
     private static let retry = Duration.milliseconds(500)
 
     private let pending = Mutex(Pending())
     private let signal: MessageQueue<Void>
     private let file: Mutex<TwoSlotFile>
-    /// Why the newest attempt failed; nil when it did not.
+    /// The error of the most recent write; nil if that write succeeded.
     private let lastError = Mutex<String?>(nil)
     private let tell: @Sendable (Report) -> Void
 
+    /// The result of a write, for the node.
     enum Report: Sendable {
-        /// Everything up to the token is on disk.
+        /// The state with this token is on disk. It supersedes all states that were submitted earlier.
         case done(NodeToken)
-        /// The write error has changed; nil when writes succeed again.
+        /// Writes have begun to fail, or fail with another error. The value is nil if writes succeed again.
         case refused(String?)
 
         var event: NodeEvent {
@@ -34,7 +38,7 @@ final class StateWriter: Sendable {
         }
     }
 
-    /// - Parameter tell: called on the writer's thread.
+    /// - Parameter tell: receives the results of writes. It is called on the writer's thread.
     init(file: TwoSlotFile, tell: @escaping @Sendable (Report) -> Void) throws {
         self.file = Mutex(file)
         self.tell = tell
@@ -50,7 +54,7 @@ final class StateWriter: Sendable {
         _ = signal.push(())
     }
 
-    /// Sets the old state aside and writes `fresh` in its place. Pending writes are dropped.
+    /// Renames the old state files and writes `fresh` in their place. Pending writes are dropped.
     func startOver(with fresh: DurableState) throws {
         pending.withLock { ($0.newest, $0.isOver) = (nil, true) }
         let bytes = StateDirectory.encode(fresh)
@@ -60,7 +64,7 @@ final class StateWriter: Sendable {
         }
     }
 
-    /// Returns when no write is under way, and none will follow.
+    /// Drops pending writes, and blocks until a write in progress has finished.
     func close() {
         pending.withLock { ($0.newest, $0.isOver) = (nil, true) }
         file.withLock { _ in }
@@ -81,11 +85,13 @@ final class StateWriter: Sendable {
         if isNews { tell(.refused(reason)) }
     }
 
-    /// Writes one state. A failure is reported and retried, and whatever waits for the write goes on waiting.
+    /// Writes one state. A failed write is reported and retried. Its token is not reported meanwhile, so the
+    /// node's actions that depend on the write keep waiting.
     private func store(_ state: DurableState, _ token: NodeToken) {
         let bytes = StateDirectory.encode(state)
         let failure: SystemError? = file.withLock { file in
-            // This state left the queue before the instance was given up.
+            // `startOver` or `close` may have been called after this state was taken from `pending`. The
+            // state must not be written then.
             if pending.withLock({ $0.isOver }) { return nil }
             do throws(SystemError) {
                 try file.store(bytes)

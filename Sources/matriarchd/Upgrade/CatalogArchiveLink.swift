@@ -3,14 +3,17 @@ import FoundationEssentials
 import Platform
 import Postgres
 
-/// Carries the files of a major upgrade from the primary to a standby, piece by piece, over the agents' link.
+/// Transfers the upgraded catalog files from the primary to a standby during a major upgrade. The files
+/// travel in chunks over the connection between the two agents.
 ///
-/// `@unchecked Sendable`: other threads only call `fetch`, which posts its work to the loop.
+/// The class is `@unchecked Sendable`, because other threads call only `fetch`, which posts its work to the
+/// event loop.
 final class CatalogArchiveLink: PeerService, @unchecked Sendable {
     private static let pieceTimeout = Duration.seconds(3)
-    /// A piece is asked for so often before its member counts as lost.
+    /// How many times a chunk is requested before the transfer fails.
     private static let attempts = 4
 
+    /// The reply to a request for a chunk: either its bytes or an error message.
     struct Answer: Codable, Sendable {
         var bytes: Data?
         var error: String?
@@ -23,7 +26,7 @@ final class CatalogArchiveLink: PeerService, @unchecked Sendable {
         peers.serve(PeerRequests.upgradeFile) { [unowned self] in read($0, $1) }
     }
 
-    /// This call waits and must not run on the control thread.
+    /// Fetches one chunk from `member`. This call blocks, so it must not run on the control thread.
     @Sendable func fetch(from member: MemberID, _ piece: CatalogArchivePiece) throws -> [UInt8] {
         for _ in 0..<Self.attempts {
             guard let answer = try ask(member, piece) else { continue }

@@ -4,8 +4,11 @@ import Platform
 import Postgres
 import Supervision
 
-/// `upgrade rollback`: the reserve tries the cluster's present settings and access rules with the old version
-/// before the leader is asked to stop anything. It may have been down when they were set.
+/// Handles `matriarch upgrade rollback`. A rollback promotes the reserve, which is the standby that was kept
+/// stopped on the old Postgres version.
+///
+/// Before anything is stopped, the reserve tests the cluster's current settings and access rules with the old
+/// version. The test is needed because those settings may have changed while the reserve was down.
 final class RollbackHandler: PeerService {
     private static let trialTimeout = Duration.seconds(12)
 
@@ -36,7 +39,8 @@ final class RollbackHandler: PeerService {
         }
     }
 
-    /// Right after an upgrade the leader has changes of its own to commit, which are waited for.
+    /// Submits the rollback, and retries for a few seconds while the answer is `tryAgain`. Right after an
+    /// upgrade, the Raft leader must first commit changes of its own.
     private func request(
         dryRun: Bool, for call: ControlCall, triesLeft: Int = 8, _ done: @escaping (CommandAnswer) -> Void
     ) {
@@ -54,7 +58,8 @@ final class RollbackHandler: PeerService {
         }
     }
 
-    /// On the reserve.
+    /// Runs on the reserve, and tests whether its Postgres would start with the cluster's current settings
+    /// and access rules.
     private func test(_ done: @escaping (SettingsTrial) -> Void) {
         guard let document = node.document else {
             return done(Self.untried("its agent has not joined the cluster yet. See `matriarch status`"))

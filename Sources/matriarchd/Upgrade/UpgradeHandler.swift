@@ -5,29 +5,35 @@ import Platform
 import Postgres
 import Supervision
 
-/// `upgrade`: has every member with Postgres make its check and gathers the results, or hands the request to
-/// the node. Also makes the checks that this member is asked for, one at a time.
+/// Handles `matriarch upgrade`. For a dry run, it asks every data member to check the major upgrade, and
+/// collects the results. Otherwise it submits the upgrade to the node. This class also runs this member's own
+/// checks, one at a time.
 final class UpgradeHandler: PeerService {
     private static let pollInterval = Duration.milliseconds(500)
-    /// A member that leaves so many questions in a row unanswered is lost.
+    /// The number of consecutive unanswered polls that are tolerated before a member's check counts as
+    /// failed.
     private static let mostSilences = 8
 
+    /// A request to check an upgrade to the Postgres version `major`. The random `ticket` identifies the
+    /// command that polls for the result.
     struct Request: Codable, Equatable, Sendable {
         let ticket: String
         let major: Int
         let programs: String?
-        /// The member that also rehearses.
+        /// The primary, which rehearses the upgrade in addition to running the checks.
         let primary: MemberID
     }
 
+    /// A member's reply to a poll for the result of its check.
     struct Answer: Codable {
-        /// Nil while the member works, on this request or on an earlier one.
+        /// The result of the check; nil while the member is still working on this request or an earlier one.
         var report: UpgradeReport?
     }
 
     let catalogArchives: CatalogArchiveLink
     private let limit = BackgroundJob.Limit(1)
-    /// The newest last. Two commands at once must each find their own.
+    /// The results of the most recent checks, with the newest last. Several are kept, so that concurrent
+    /// commands each find their own result.
     private var results: [(request: Request, report: UpgradeReport)] = []
 
     override init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
@@ -51,12 +57,14 @@ final class UpgradeHandler: PeerService {
             return call.fail(.usage, "--bin-directory must be an absolute path")
         }
         guard call.arguments[.dryRun] != nil else {
-            // The command line asks for the plan, and then again with `yes`.
+            // The command-line tool first requests only the plan, and then repeats the request with `yes` to
+            // begin the upgrade.
             let isPlan = call.arguments[.yes] == nil
             return call.submit(.upgrade(request: .begin(major: major, programs: programs, dryRun: isPlan)))
         }
         if let unfinished = node.document?.unfinishedUpgrade { return call.fail(.refused, unfinished) }
-        // Nothing is rehearsed in a standby cluster.
+        // A standby cluster has no primary and does not rehearse the upgrade, so this node's name serves as a
+        // placeholder.
         guard let primary = node.document?.followsSource == true ? node.me : node.openPrimary else {
             return call.fail(.tryAgain, "the cluster has no primary now: see `matriarch status`")
         }
@@ -64,7 +72,7 @@ final class UpgradeHandler: PeerService {
         check(request) { call.reply($0) }
     }
 
-    /// Gathers the results of all members with Postgres.
+    /// Polls all data members until each has finished its check, and merges their findings into one report.
     private func check(_ request: Request, _ done: @escaping (UpgradeReport) -> Void) {
         let (members, unreachable) = (node.dataMembers, node.status().members.filter { !$0.reachable })
         var (report, left) = (UpgradeReport(), members.count)
