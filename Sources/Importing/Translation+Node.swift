@@ -1,8 +1,10 @@
 internal import Config
 
-/// What the imports of both managers decide alike.
+/// The conversion steps that the Patroni import and the repmgr import have in common.
 extension Translation {
-    /// Clients keep their port, which becomes the proxy's. Our other ports move up until they are free.
+    /// Sets the node's ports. The port that clients have used for Postgres becomes `proxy_port`, and the port
+    /// of the health checks, if any, becomes `http_port`. If a default port of Matriarch conflicts with one
+    /// of these, it is changed to the next free port number.
     mutating func setPorts(clients: (port: String, key: String), checks: (port: String, key: String)?) {
         func number(_ given: (port: String, key: String), for ours: String) -> Int? {
             if let port = UInt16(given.port), port > 0 { return Int(port) }
@@ -62,7 +64,9 @@ extension Translation {
                 + "one machine, give each its own ports, state_directory and runtime_directory.")
     }
 
-    /// matriarchd refuses peers without the secret, so they stay a comment until this machine has it.
+    /// Adds the settings `peers` and `cluster_secret_file`. While this machine has no secret file
+    /// (`secretFile` is nil), both are only suggested in comments, because matriarchd refuses to start with
+    /// `peers` but no cluster secret.
     mutating func setPeers(_ hosts: [String], from origin: String, secretFile: String?) {
         var seen: Set<String?> = [value(of: "node_address")]
         let others = hosts.filter { seen.insert($0).inserted }.joined(separator: ", ")
@@ -86,7 +90,9 @@ extension Translation {
             "Set this ONLY on the primary, and only until the primary has been adopted")
     }
 
-    /// Postgres waits for the standbys in `synchronous_standby_names` however long they are down.
+    /// Sets `synchronous_mode` to `quorum_strict` for a cluster that uses `synchronous_standby_names`. The
+    /// strict mode matches plain Postgres, where a commit waits for the synchronous standbys no matter how
+    /// long they are down.
     mutating func setStrictMode(from origin: String) {
         set("synchronous_mode", "quorum_strict", from: origin)
         remark(
@@ -112,8 +118,10 @@ extension Translation {
                 + "that matriarch connect can use it")
     }
 
-    /// The agent admits its own replication role from members only, and gives it a password. If it took
-    /// theirs, the standbys that have not moved yet would be cut off.
+    /// Makes sure that Matriarch does not take over the existing replication role `name`, by choosing a
+    /// different `replication_role` if the names collide. The agent sets the password of its own replication
+    /// role, and allows that role to connect only from members. Doing so to the existing role would
+    /// disconnect the standbys that have not been migrated yet.
     mutating func keepReplicationRole(_ name: String?, of key: String) {
         remark(
             .needless, key,
@@ -136,9 +144,11 @@ extension Translation {
     }
 }
 
-/// What Postgres' own files say, where this user may read them.
+/// The settings that the import reads from postgresql.conf and postgresql.auto.conf. All properties are nil
+/// if the current user cannot read those files.
 struct PostgresFacts {
-    /// Nil when the files can't be read.
+    /// Whether `synchronous_standby_names` is set to a non-empty value. It is nil if Postgres' configuration
+    /// files cannot be read.
     private(set) var namesSynchronousStandbys: Bool?
     private(set) var upstream: String?
     private(set) var port: String?

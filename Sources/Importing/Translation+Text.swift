@@ -1,9 +1,11 @@
 internal import Config
 
+/// Formats the result of `matriarch import` as a configuration file.
 extension Translation {
     private static let width = 108
 
-    /// The matriarch.conf.
+    /// The text of the generated matriarch.conf: the settings, followed by the suggestions and remarks as
+    /// comments.
     public var text: String {
         var text = Self.comment("Made by matriarch import from \(sources.joined(separator: ", ")).")
         text += Self.comment("Read this file to the end. Each member needs its own file.")
@@ -28,7 +30,9 @@ extension Translation {
 }
 
 extension Translation.Line {
-    /// Escapes scalar by scalar, because a combining accent does not hide a quote from the reader.
+    /// The setting as a `key = 'value'` line of matriarch.conf. The value is escaped by Unicode scalar and
+    /// not by `Character`, because the configuration parser still sees a quote that is followed by a
+    /// combining accent as a quote.
     var assignment: String {
         if !value.isEmpty, value.allSatisfy({ $0.isASCII && $0.isNumber }) { return "\(key) = \(value)" }
         let escaped = value.unicodeScalars.map { $0 == "'" || $0 == "\\" ? "\($0)\($0)" : "\($0)" }

@@ -1,37 +1,45 @@
 public import Config
 
-/// Our settings for those of another manager, and what became of each of its keys.
+/// The result of importing a Patroni or repmgr configuration: the equivalent Matriarch settings, and remarks
+/// on the keys that were not converted.
 ///
-/// Remarks name keys. They show a value only where the key is known to hold no secret.
+/// A remark lists the names of keys. It shows a key's value only if that key is known to contain no secret.
 public struct Translation: Encodable, Sendable {
+    /// One setting of the generated matriarch.conf, with its comment.
     public struct Line: Encodable, Equatable, Sendable {
         public let key: String
         public let value: String
-        /// Where the value comes from, or how to find it.
+        /// The comment that is printed above the setting. It says where the value was imported from, or how
+        /// the operator should choose it.
         public let comment: String
     }
 
-    /// In the order in which they are printed.
+    /// The category of a remark, such as "needs attention" or "no equivalent in Matriarch". The generated
+    /// file prints the categories in the order of these cases.
     public enum Fate: String, Encodable, CaseIterable, Sendable {
         case attention, command
         case noCounterpart = "no_counterpart"
         case unknown, timer, adopted, needless
     }
 
+    /// A note for the operator about one or more keys of the imported configuration.
     public struct Remark: Encodable, Equatable, Sendable {
         public let kind: Fate
         public fileprivate(set) var keys: [String]
         public let text: String
     }
 
-    /// The files that were read.
+    /// The paths of the configuration files that the import has read.
     public internal(set) var sources: [String] = []
     public private(set) var settings: [Line] = []
-    /// The settings that the operator has to decide on, printed as comments.
+    /// The settings that the operator has to decide on. The generated file contains them commented out.
     public private(set) var suggestions: [Line] = []
     public private(set) var remarks: [Remark] = []
 
-    /// - Parameter secretFile: the cluster's secret, if this machine has it already.
+    /// Imports the Patroni configuration at `path`.
+    ///
+    /// - Parameter secretFile: The path of the cluster secret file, or nil if this machine does not have one
+    ///   yet.
     public static func ofPatroni(
         _ path: String, dynamic: String? = nil, files: ConfigurationFiles, secretFile: String? = nil
     ) throws(ImportError) -> Translation {
@@ -39,7 +47,10 @@ public struct Translation: Encodable, Sendable {
         return work.run(secretFile: secretFile)
     }
 
-    /// - Parameter secretFile: the cluster's secret, if this machine has it already.
+    /// Imports the repmgr configuration at `path`.
+    ///
+    /// - Parameter secretFile: The path of the cluster secret file, or nil if this machine does not have one
+    ///   yet.
     public static func ofRepmgr(
         _ path: String, files: ConfigurationFiles, secretFile: String? = nil
     ) throws(ImportError) -> Translation {
@@ -53,7 +64,8 @@ public struct Translation: Encodable, Sendable {
         set([Line(key: key, value: value, comment: origin)])
     }
 
-    /// Takes the lines if matriarchd would, beside those that are there. Otherwise a remark says why not.
+    /// Adds `lines` to the settings if matriarchd would accept them together with the existing settings.
+    /// Otherwise the function adds a remark that says why the lines were not imported.
     mutating func set(_ lines: [Line]) {
         guard let (key, problem) = refusal(to: lines) else { return settings += lines }
         let line = lines.first { $0.key == key } ?? lines[0]
@@ -78,7 +90,8 @@ public struct Translation: Encodable, Sendable {
         suggestions.append(Line(key: key, value: value, comment: comment))
     }
 
-    /// Keys with the same text share one remark.
+    /// Adds a remark about `key`. If a remark with the same kind and text already exists, the key is added to
+    /// that remark instead.
     mutating func remark(_ kind: Fate, _ key: String?, _ text: String) {
         let keys = key.map { [$0] } ?? []
         guard let index = remarks.firstIndex(where: { $0.kind == kind && $0.text == text }) else {

@@ -3,20 +3,28 @@ import FoundationEssentials
 import Platform
 import Postgres
 
-/// Has an agent carry out a request on roles or databases, which needs no password (`AccountStep`).
+/// Asks an agent to execute a request that manages roles or databases, so that the user needs no Postgres
+/// password. The request is sent as a series of `AccountStep` messages: the first obtains a ticket, and the
+/// others start the work and poll for its result.
 struct AgentAccounts {
-    /// Sends one step to the local agent. The answer is nil when that agent can't be asked.
+    /// A function that sends one step to the local agent and returns the reply, or nil if that agent cannot
+    /// be asked.
     let send: (AccountStep) -> AccountProgress?
-    /// How long the request waits for a member that can begin it.
+    /// How long to keep retrying while no member can start the request, for example during a failover.
     let holdTime: Duration
-    /// How long a request that may have begun waits for any answer.
+    /// How long to wait for any reply once the request may have started. After this time, the connection is
+    /// reported as lost.
     var silence = Duration.seconds(20)
 
-    /// The most bytes of names and password: a step must fit into one request on the control socket.
+    /// The maximum total size of the names and the password in a request, in bytes. The limit ensures that a
+    /// step fits into one message on the control socket.
     private static let mostBytes = 4096
 
-    /// - Parameter member: nil stands for the primary.
-    /// - Returns: nil when nothing was done, because one of the agents is older or does not run.
+    /// Has an agent execute `request`, and waits for the result.
+    ///
+    /// - Parameter member: The name of the member that is to execute the request, or nil for the primary.
+    /// - Returns: The result, or nil if nothing was done because one of the agents is too old or is not
+    ///   running.
     func perform(_ request: AccountRequest, on member: String? = nil) throws(PostgresError) -> AccountOutcome?
     {
         let texts = [request.name, request.owner ?? "", request.password ?? ""]
@@ -41,9 +49,10 @@ struct AgentAccounts {
         }
     }
 
-    /// Repeats the step until the outcome is whole.
+    /// Sends the step `first` repeatedly, until the member has executed the request and all parts of the
+    /// result have arrived.
     ///
-    /// - Returns: nil when the member has declined; `last` then says why.
+    /// - Returns: The result, or nil if the member declined the request. `last` then contains the reason.
     private func follow(_ first: AccountStep, last: inout AccountProgress) throws(PostgresError)
         -> AccountOutcome?
     {
@@ -74,7 +83,8 @@ struct AgentAccounts {
 }
 
 extension Conversation {
-    /// Sends an `AccountStep` or a `RelayStep`. The answer is nil when the local agent can't be asked.
+    /// Sends an `AccountStep` or a `RelayStep` to the local agent. Returns the reply, or nil if that agent
+    /// cannot be asked.
     func progress(after step: some Encodable) -> AccountProgress? {
         guard let payload = try? JSON.text(of: step) else { return nil }
         let reply = ask(.accountRequest, [.matter: payload], as: AccountProgress.self, silence: .seconds(10))

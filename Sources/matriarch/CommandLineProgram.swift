@@ -2,10 +2,11 @@ import Config
 import Control
 import Platform
 
-/// `matriarch`: asks the local agent and shows what it says.
+/// The entry point of the `matriarch` program. It parses the command line and runs the command. Most commands
+/// send a request to the local agent and print the reply.
 enum CommandLineProgram {
     static func run(_ arguments: [String]) -> Int32 {
-        // Not only taken from the parser, which may refuse the command line.
+        // `--json` is detected before parsing, so that a usage error from the parser is printed as JSON too.
         var wantsJSON = arguments.prefix { $0 != "--" }.contains("--json")
         let code = run(arguments, wantsJSON: &wantsJSON)
         if wantsJSON, let failure = Transcript.failure(code) { StandardOutput.write(jsonOf: failure) }
@@ -30,12 +31,14 @@ enum CommandLineProgram {
         let sources = ConfigurationSources(
             machine: LocalMachine.facts, files: LocalMachine.files, path: invocation.config, flags: [])
         if let path = invocation.config, !Files.exists(path) {
-            // Otherwise a mistyped path would act on this machine's default cluster.
+            // Without this check, a mistyped path would make the command act on this machine's default
+            // cluster.
             return fail(.configuration, "--config \(path): there is no such file")
         }
         let code = settleAndRun(invocation, sources, .readLeniently(sources))
-        // A running agent answers even if its file has been broken since. When no agent answers, errors in
-        // the file are reported as the cause.
+        // The configuration was read leniently, because a running agent can still answer even if its
+        // configuration file has become invalid since it started. If no agent answered, any errors in that
+        // file are reported as the cause.
         guard code == .unreachable, case .refused(let errors) = Configuration.read(sources) else {
             return code
         }
@@ -49,7 +52,8 @@ enum CommandLineProgram {
             socketPath: ControlServer.socketPath(configuration.runtimeDirectory), invocation: invocation)
     }
 
-    /// Compares what a command of patronictl or repmgr assumes with the cluster, before the command runs.
+    /// Runs the command. If the user typed it in the syntax of patronictl or repmgr, the function first
+    /// checks the command line's assumptions, such as the cluster's name, against the cluster's status.
     private static func settleAndRun(
         _ invocation: Invocation, _ sources: ConfigurationSources, _ configuration: Configuration
     ) -> ExitCode {

@@ -3,16 +3,18 @@ import Control
 import Platform
 import Supervision
 
-/// The values of `--format`. No one URL is accepted by all drivers (docs/operate/connect.md).
+/// The formats of a connection URL, which `--format` selects. Several formats are needed because no single
+/// URL is accepted by all drivers (docs/operate/connect.md).
 enum URLFormat: String, CaseIterable {
-    /// All members, and the timeouts that both libpq and pgx accept.
+    /// A URL that lists all members as hosts, with the timeout parameters that both libpq and pgx accept.
     case libpq
-    /// One host and no parameters, for drivers that use a general URL parser.
+    /// A URL with one host and no parameters, for drivers that use a general-purpose URL parser.
     case single
-    /// All members, with user and password as parameters.
+    /// A JDBC URL that lists all members as hosts, with the user and the password as parameters.
     case jdbc
 
-    /// The format that a command line asks for. Prints the usage error and returns nil for an unknown one.
+    /// Returns the format that `--format` selects, which is `libpq` by default. For an unknown format, the
+    /// function prints a usage error and returns nil.
     static func chosen(by invocation: Invocation) -> URLFormat? {
         guard let name = invocation[.format] else { return .libpq }
         if let format = URLFormat(rawValue: name) { return format }
@@ -21,7 +23,7 @@ enum URLFormat: String, CaseIterable {
         return nil
     }
 
-    /// Tells that there are other formats, and which drivers need them.
+    /// A message that lists the other URL formats, and the drivers that need each of them.
     var hint: String {
         let others = Self.allCases.filter { $0 != self }.map { "  --format \($0.rawValue): \($0.drivers)" }
         let first =
@@ -41,26 +43,29 @@ enum URLFormat: String, CaseIterable {
     }
 }
 
-/// What an application connects with.
+/// Builds the URL with which an application connects to the cluster.
 struct ConnectionURL {
+    /// One host in a connection URL.
     struct Host {
         let address: String
         var isReachable = true
-        /// The host is the application's own machine, so the application cannot outlive it.
+        /// Whether the host is the application's own machine. The application then needs no timeouts to
+        /// detect the loss of the host.
         var isLocal = false
     }
 
-    /// Nearest first, because drivers try them in order.
+    /// The hosts to list in the URL. The nearest host comes first, because drivers try the hosts in order.
     var hosts: [Host]
     var port: Int
     var user: String
     var password: String?
     var database: String
     var timeout: Duration
-    /// The port routes to a connection pooler.
+    /// Whether `port` routes connections to a connection pooler such as PgBouncer.
     var isPooled = false
 
-    /// The host of `--host`, or none. Prints the usage error and returns nil for a bad one.
+    /// Returns the host that `--host` names, or an empty list if that flag was not given. For an invalid
+    /// host, the function prints a usage error and returns nil.
     static func hosts(namedBy invocation: Invocation) -> [Host]? {
         guard let name = invocation[.host] else { return [] }
         if Config.PeerAddress.isHost(name), !name.contains("%") { return [Host(address: name)] }
@@ -68,8 +73,11 @@ struct ConnectionURL {
         return nil
     }
 
-    /// The members of `region`, or else of this node's, come first, and among them this node. A proxy member
-    /// serves its own machine only, and needs no other.
+    /// Returns the cluster's members as hosts, nearest first. The members in `region`, or in this node's
+    /// region if `region` is nil, come first, starting with this node.
+    ///
+    /// A proxy-only member serves only the applications on its own machine. On such a member, the result
+    /// contains just that member. On other nodes, proxy-only members are left out.
     static func hosts(_ report: StatusReport, nearTo region: String?) -> [Host] {
         let own = report.members.first { $0.name == report.node }
         if let own, own.role == .proxy { return [Host(address: own.address, isLocal: true)] }
@@ -88,33 +96,42 @@ struct ConnectionURL {
         let path = "/" + Self.encoded(database)
         switch format {
         case .libpq:
-            // A lost machine does not refuse connections, so without a timeout libpq tries the next host
-            // minutes later. Of a repeated parameter libpq uses the last value, and pgx sends the first to
-            // the server. There any value but 0 would disconnect a client that pauses in a large result.
+            // A dead machine does not refuse connections, so without `connect_timeout` libpq would wait for
+            // minutes before it tries the next host.
+            //
+            // `tcp_user_timeout` appears twice on purpose. libpq uses the last value, whereas pgx sends the
+            // first value to the server as a setting. On the server, any value other than 0 would disconnect
+            // a client that pauses while it reads a large result.
             return "postgresql://\(login)@\(list(hosts))\(path)?connect_timeout=\(timeout.wholeSeconds)"
                 + (hasUserTimeout ? "&tcp_user_timeout=0&\(Self.userTimeout)" : "")
         case .single:
-            // The driver has no second host to try, so a member that is down now is passed over.
+            // The URL has only one host for the driver to try, so a member that is currently unreachable is
+            // skipped.
             let host = hosts.first(where: \.isReachable) ?? hosts.first
             return "postgresql://\(login)@\(list(host.map { [$0] } ?? []))\(path)"
         case .jdbc:
-            // The driver's own connectTimeout, 10 s, takes it past a lost machine.
+            // The URL needs no timeout, because the JDBC driver's default `connectTimeout` of 10 s already
+            // makes it move on from a dead machine to the next host.
             return "jdbc:postgresql://\(list(hosts))\(path)?user=\(user)"
                 + (password.map { "&password=" + $0 } ?? "")
         }
     }
 
-    /// Makes libpq give up a connection when data that it has sent stays unacknowledged for 10 s.
+    /// The URL parameter that makes libpq close a connection when sent data stays unacknowledged for 10 s.
     private static let userTimeout = "tcp_user_timeout=10000"
-    /// Makes libpq probe the host while it waits for a reply. No URL contains these parameters, because pgx,
-    /// lib/pq and asyncpg would send them to the server, which would refuse the login.
+    /// The URL parameters that make libpq send TCP keepalive probes while it waits for a reply. They are only
+    /// recommended to the user, and never put into a generated URL. pgx, lib/pq and asyncpg would send them
+    /// to the server, which would refuse the login.
     private static let keepalives = "keepalives_idle=5&keepalives_interval=2"
 
     private var isLocal: Bool { hosts.allSatisfy(\.isLocal) }
-    /// PgBouncer refuses a login with `tcp_user_timeout`, which pgx would send to it.
+    /// Whether the libpq URL includes `tcp_user_timeout`. The parameter is left out for a pooler, because pgx
+    /// would send it at login and PgBouncer would refuse that login. It is not needed for a host on the
+    /// application's own machine.
     private var hasUserTimeout: Bool { !isPooled && !isLocal }
 
-    /// Says what each driver needs, beyond the URL, to notice a lost host. It is nil if no host can be lost.
+    /// Returns advice on the extra options that each driver needs to detect a dead database host. Returns nil
+    /// if the only host is the application's own machine.
     func advice(_ format: URLFormat) -> String? {
         guard !isLocal else { return nil }
         let all = "\(Self.userTimeout)&\(Self.keepalives)"
@@ -133,7 +150,8 @@ struct ConnectionURL {
                     "node-postgres: append ?query_timeout=15000 \(limit)",
                     "asyncpg: pass command_timeout=15 to connect() \(limit)", "lib/pq: \(dialer)",
                 ]
-            // The driver can take twice its timeout to report the error.
+            // The JDBC driver can take twice its `socketTimeout` to report the error, so the recommended
+            // value is about half of 15 s.
             case .jdbc:
                 [
                     "Java: append &socketTimeout=8 (the error can take twice that long; this also limits "
@@ -154,7 +172,7 @@ struct ConnectionURL {
             .joined(separator: ",")
     }
 
-    /// Percent-encodes all bytes but letters, digits and `-._~`.
+    /// Percent-encodes every byte of `text` except ASCII letters, digits and `-._~`.
     private static func encoded(_ text: String) -> String {
         text.utf8.map { byte in
             let character = Character(Unicode.Scalar(byte))

@@ -2,33 +2,39 @@ import Control
 import Platform
 import Supervision
 
-/// The requests of one invocation to the local agent.
+/// The client through which one `matriarch` command sends its requests to the local agent. It also has the
+/// helpers that print replies and ask the user for confirmation.
 struct Conversation {
     static let unreadable =
         "the agent's answer can't be read; check that matriarch and matriarchd have the same version"
     let socketPath: String
     let invocation: Invocation
 
-    /// How a request has ended. It has a value, or else a failure that is not printed yet.
+    /// The result of a request to the agent. It contains either a value, or an error that has not been
+    /// printed yet.
     struct Reply<Value> {
-        /// The last value that came, if the request has succeeded.
+        /// The last value that the agent sent, or nil if the request failed.
         var value: Value?
-        /// That value as it was sent.
+        /// The undecoded JSON of the last value that the agent sent. It is nil if the agent reported a
+        /// failure or sent no value.
         var json: [UInt8]?
         var code: ExitCode
         var failure: String?
 
-        /// Prints the failure, or goes on with the value.
+        /// Calls `body` with the value and returns its exit code. If the request failed, the function prints
+        /// the error and returns the error's exit code instead.
         func then(_ body: (Value) -> ExitCode) -> ExitCode { value.map(body) ?? failed() }
 
         func failed() -> ExitCode { failure.map { fail(code, $0) } ?? code }
     }
 
-    /// Sends a request whose answer is one value, or a row of them. Nothing is printed.
+    /// Sends a request to the agent, and decodes the reply, which consists of one or more JSON values. The
+    /// function prints nothing.
     ///
     /// - Parameters:
-    ///   - command: the command to send, if it is not the one that was typed.
-    ///   - each: gets every value as it comes; nil for one that can't be read.
+    ///   - command: The command to send, or nil to send the command that the user typed.
+    ///   - each: A function that is called for each value as it arrives. It gets nil for a value that cannot
+    ///     be decoded.
     func ask<Value: Decodable>(
         _ command: CommandID? = nil, _ arguments: Arguments = [:], as type: Value.Type,
         silence: Duration? = .seconds(30), onLine: (String) -> Void = { _ in },
@@ -51,7 +57,8 @@ struct Conversation {
         return reply
     }
 
-    /// Asks what was typed. With `--json` the answer is printed as it is, and otherwise by `print`.
+    /// Sends the command that the user typed, and prints the reply. With `--json`, the agent's JSON is
+    /// printed unchanged. Otherwise the decoded value is passed to `print`.
     func show<Value: Decodable>(_ type: Value.Type, silence: Duration = .seconds(30), print: (Value) -> Void)
         -> ExitCode
     {
@@ -64,15 +71,17 @@ struct Conversation {
         return reply.then { _ in .done }
     }
 
-    /// The agent's answer to an accepted change, decoded and as it was sent.
+    /// The agent's reply to a change that it has accepted, both decoded and as the original JSON.
     struct Accepted {
         let answer: CommandAnswer
         let json: [UInt8]
     }
 
-    /// Asks for a change, and prints a failure. What was accepted is nil unless the code is `done`.
+    /// Sends a request to change the cluster, and prints the error if the request fails. The result's
+    /// `accepted` is nil unless its `code` is `done`.
     ///
-    /// - Parameter willRetry: the caller asks again, so a `tryAgain` is not printed.
+    /// - Parameter willRetry: Whether the caller will send the request again after a `tryAgain` error. If so,
+    ///   that error is not printed.
     func askForChange(
         _ arguments: Arguments, command: CommandID? = nil, silence: Duration = .seconds(30),
         willRetry: Bool = false
@@ -87,37 +96,43 @@ struct Conversation {
         accepted.answer.lines.forEach(tell)
     }
 
-    /// Prints a line for people, unless `--json` reserves stdout for its one value.
+    /// Prints a line of human-readable text on stdout. With `--json` the line is dropped, because stdout must
+    /// then contain only one JSON value.
     func tell(_ line: String) {
         if !invocation.wantsJSON { StandardOutput.write(line + "\n") }
     }
 
-    /// A request that only tests the caller's permission; the control socket has no command for that. An
-    /// agent checks the permission first, and then refuses `--force` with `--region` without doing or
-    /// recording anything.
+    /// A harmless request that tests whether the user may run commands that change the cluster. The control
+    /// socket has no dedicated command for this test. The agent checks the user's permission first, and then
+    /// rejects the combination of `--force` and `--region` without doing or recording anything.
     private static let permissionProbe = (
         command: CommandID.failover, arguments: [Flag.force: "true", .region: "none", .dryRun: "true"]
     )
 
-    /// Nil when the caller may command a failover. Otherwise prints the refusal and returns the exit code.
+    /// Returns nil if the user has permission to request a failover. Otherwise the function prints the
+    /// agent's refusal and returns the exit code.
     func lackOfPermission() -> ExitCode? {
         let reply = ask(Self.permissionProbe.command, Self.permissionProbe.arguments, as: CommandAnswer.self)
         return reply.code == .notPermitted ? fail(reply.code, reply.failure ?? reply.code.meaning) : nil
     }
 
-    /// The status, for a caller that can go on without it. An error is printed.
+    /// Returns the cluster's status, for a caller that can continue without it. If the request fails, the
+    /// function prints the error and returns nil.
     func status() -> StatusReport? {
         var poller = StatusPoller(self)
         return poller.poll()
     }
 
-    /// Shows a plan, on stderr since stdout has one value with `--json`, and has the operator agree.
+    /// Prints the steps of `plan`, and returns whether the user confirms them. With `--yes`, or if `asks` is
+    /// false, the function returns true without asking. The plan goes to stderr, because with `--json` stdout
+    /// must contain only one JSON value.
     func isAgreed(to plan: [String], asks: Bool = true) -> Bool {
         for line in plan { Transcript.complain("- \(line)\n") }
         return invocation.has(.yes) || !asks || Self.confirm()
     }
 
-    /// Asks the operator on stderr, since stdout has one value with `--json`.
+    /// Prints `question`, and returns whether the user then types yes. The question goes to stderr, because
+    /// with `--json` stdout must contain only one JSON value.
     static func confirm(_ question: String = "", answer: () -> String? = { readLine() }) -> Bool {
         StandardOutput.complain(question + "Type yes to continue:\n")
         if answer() == "yes" { return true }
@@ -125,22 +140,26 @@ struct Conversation {
         return false
     }
 
-    /// The arguments that go to the agent, without the flags that only the command line acts on.
+    /// The command's arguments as they are sent to the agent. Flags that only this program acts on, such as
+    /// `--json`, are left out.
     var agentArguments: Arguments {
         let ours = [Flag.all, .json, .watch, .noWait, .yes]
         return invocation.arguments.filter { !ours.contains($0.key) }
     }
 }
 
-/// Asks for the status repeatedly, and prints an error only once while the agent does not answer.
+/// Polls the local agent for the cluster's status. If several polls in a row fail, only the first error is
+/// printed.
 struct StatusPoller {
     let conversation: Conversation
-    /// The result of the last poll. A command that needs a status exits with it.
+    /// The exit code of the most recent poll. A command that cannot continue without the status exits with
+    /// this code.
     private(set) var code = ExitCode.done
 
     init(_ conversation: Conversation) { self.conversation = conversation }
 
-    /// The exit code of a command that has timed out.
+    /// The exit code for a command that has timed out. It is `tryAgain` if the agent answered the most recent
+    /// poll, and otherwise the exit code of that poll.
     var codeWhenLate: ExitCode { code == .done ? .tryAgain : code }
 
     mutating func poll() -> StatusReport? {
@@ -149,11 +168,13 @@ struct StatusPoller {
         return reply.value
     }
 
-    /// Polls until `outcome` gives a value, and returns nil at the timeout.
+    /// Polls the status until `outcome` returns a value, and returns that value. Returns nil if `timeout`
+    /// expires first.
     ///
     /// - Parameters:
-    ///   - progresses: whether the timeout begins anew.
-    ///   - outcome: gets nil when the agent has not answered.
+    ///   - progresses: A function that returns whether a status shows progress. Progress restarts the
+    ///     timeout.
+    ///   - outcome: A function that is called with each status, or with nil if the agent did not answer.
     mutating func wait<Outcome, Failure>(
         _ timeout: Duration, every interval: Duration, progresses: (StatusReport) -> Bool = { _ in false },
         for outcome: (StatusReport?) throws(Failure) -> Outcome?
@@ -167,7 +188,7 @@ struct StatusPoller {
 }
 
 extension StandardOutput {
-    /// Prints the agent's JSON unchanged, on one line.
+    /// Prints `json` unchanged as one line on stdout, and records that this run has printed JSON.
     static func write(json: some Collection<UInt8>) {
         Transcript.noteJSON()
         write(String(decoding: json, as: UTF8.self) + "\n")
@@ -175,7 +196,7 @@ extension StandardOutput {
 
     static func write(lines: [String]) { if !lines.isEmpty { write(lines.joined(separator: "\n") + "\n") } }
 
-    /// Prints a value of the command line in the same JSON format as the agent uses.
+    /// Encodes `value` in the same JSON format that the agent uses, and prints it on stdout.
     static func write(jsonOf value: some Encodable) {
         do { write(json: try JSON.bytes(of: value)) } catch {
             warn("internal error: the answer can't be encoded as JSON: \(error)")

@@ -4,13 +4,15 @@ import Glibc
 import Platform
 import Postgres
 
-/// Connects to the primary through this node's proxy, as operator_role.
+/// Connects to the primary's Postgres through this node's proxy. By default it logs in as the role in the
+/// setting `operator_role`.
 struct PrimaryAccess {
     let configuration: Configuration
 
-    /// libpq's connection parameters. PGUSER and PGPASSWORD take precedence.
+    /// The libpq connection parameters for the primary. The environment variables PGUSER and PGPASSWORD
+    /// override the default role and password.
     ///
-    /// - Throws: where there is no proxy.
+    /// - Throws: An error if this node has no proxy port (`proxy_port` is 0).
     var parameters: [String: String] {
         get throws(PostgresError) {
             guard configuration.proxyPort != 0 else {
@@ -21,7 +23,8 @@ struct PrimaryAccess {
                 )
             }
             let listen = configuration.listenAddress
-            // The socket leads past a pooler, which may know neither role nor database.
+            // The proxy's Unix socket is preferred because it bypasses any connection pooler. A pooler may
+            // not know the role or the database.
             let host = configuration.proxySocketDirectory ?? (listen == "*" ? "127.0.0.1" : listen)
             return parameters(host: host, port: configuration.proxyPort)
         }
@@ -36,12 +39,12 @@ struct PrimaryAccess {
         return parameters
     }
 
-    /// The caller has named another role than the operator's.
+    /// Whether PGUSER names a role other than `operator_role`.
     var namesOtherRole: Bool {
         ChildProcess.ownEnvironment["PGUSER"].map { $0 != configuration.operatorRole } ?? false
     }
 
-    /// What the caller can do when Postgres refuses the login.
+    /// A hint that tells the user what to do when Postgres refuses the login.
     var remedy: String {
         guard isPrivileged else {
             return
@@ -57,18 +60,20 @@ struct PrimaryAccess {
 
     var controlSocket: String { ControlServer.socketPath(configuration.runtimeDirectory) }
 
-    /// The caller is root or the agent's user.
+    /// Whether this process runs as root or as the agent's operating system user.
     var isPrivileged: Bool { geteuid() == 0 || (try? Files.owner(of: controlSocket))?.uid == geteuid() }
 
-    /// Only root and the agent's user can read the password file.
+    /// The password of `operator_role`, or nil if its file cannot be read. Only root and the agent's user can
+    /// read that file.
     private var operatorPassword: String? {
         (try? Files.readText(configuration.operatorPasswordPath))?.filter { !$0.isNewline }
     }
 
-    /// Opens a session on the primary.
+    /// Connects to the primary, and returns a session for managing roles and databases.
     func accounts() throws(PostgresError) -> Accounts { try accounts(parameters) }
 
-    /// Opens a session on one member's own Postgres.
+    /// Connects directly to the Postgres at `host` and `port`, without the proxy, and returns a session for
+    /// managing roles and databases.
     func accounts(host: String, port: Int) throws(PostgresError) -> Accounts {
         try accounts(parameters(host: host, port: port), loginTime: .seconds(5))
     }
@@ -86,13 +91,15 @@ struct PrimaryAccess {
 }
 
 extension Configuration {
-    /// The login timeout must exceed the proxy's hold time, or the client moves on to the next proxy and is
-    /// held there from the beginning.
+    /// The timeout for connecting through a proxy. While there is no primary, the proxy makes new clients
+    /// wait for up to `proxyHoldTime`. The timeout must be longer than that, or the client would move on to
+    /// the next proxy and start waiting all over again.
     var loginTime: Duration { proxyHoldTime + .seconds(5) }
 }
 
 extension PostgresError {
-    /// The SQLSTATEs of transient errors: no primary, too many clients, a lock, a serialization failure.
+    /// The SQLSTATE codes of transient errors, after which a retry may succeed: no writable primary, too many
+    /// connections, an unavailable lock, a serialization failure or a deadlock.
     private static let passing = [
         "57P01", "57P02", "57P03", "53300", "55P03", "25006", "40001", "40P01",
     ]
@@ -109,10 +116,12 @@ extension PostgresError {
         }
     }
 
-    /// This matches libpq's message, which is in English because the program sets no locale.
+    /// Whether the login failed because Postgres asked for a password and none was given. Matching libpq's
+    /// English message is safe, because this program sets no locale.
     private var lacksPassword: Bool { message.contains("no password supplied") }
 
-    /// The message for people: Postgres' own where there is one. See also `PrimaryAccess.remedy`.
+    /// The error message to show to the user. If Postgres reported the error, this is Postgres' own message.
+    /// See also `PrimaryAccess.remedy`.
     var advice: String {
         let open = "the change may have been committed, so check before you try again"
         switch kind {
@@ -126,7 +135,8 @@ extension PostgresError {
         }
     }
 
-    /// The server's first message. After a refusal with TLS, libpq tries without and appends a second one.
+    /// The error message of the first connection attempt only. When the server refuses a TLS connection,
+    /// libpq retries without TLS and appends a second error message, which is cut off here.
     var serverMessage: String {
         let end = message.firstRange(of: " connection to server at ")?.lowerBound ?? message.endIndex
         return String(message[..<end])

@@ -1,11 +1,13 @@
-/// What the arguments of psql say of its login.
+/// Parses a psql command line to find out which database, user and server it selects. `matriarch connect`
+/// uses this for the arguments that it passes to psql.
 struct PsqlArguments: Equatable {
     var database: String?
     var user: String?
-    /// They name a server, or a connection string that may.
+    /// Whether the arguments give a host or a port, or a connection string that might contain one.
     var namesServer = false
 
-    /// The options that take a value. psql also takes the beginning of a long name.
+    /// The psql options that take a value, with their short and long names. psql also accepts a prefix of a
+    /// long name.
     private static let options: [(letter: Character, name: String)] = [
         ("d", "dbname"), ("U", "username"), ("h", "host"), ("p", "port"), ("c", "command"), ("f", "file"),
         ("F", "field-separator"), ("L", "log-file"), ("o", "output"), ("P", "pset"),

@@ -1,18 +1,25 @@
 import Glibc
 import Platform
 
-/// Runs a client of Postgres with a socket of its own, whose connections the agents carry to the primary.
+/// Runs a Postgres client program, such as psql, against a temporary Unix socket that this process listens
+/// on. Each connection to that socket is relayed through the agents to the primary.
 struct RelayedProgram {
     let send: RelayedSession.Send
-    /// libpq puts it into the socket's name.
+    /// The port number that the client program uses. libpq needs it to form the socket's file name,
+    /// `.s.PGSQL.PORT`.
     let port: Int
 
-    /// The terminal sends the first two to the program too. The next two are passed on.
+    /// The signals that this process handles while the client program runs. SIGINT and SIGQUIT need no
+    /// action, because the terminal also sends them to the client program. SIGTERM and SIGHUP are forwarded
+    /// to that program, and SIGCHLD reports its exit.
     private static let signals = [SIGINT, SIGQUIT, SIGTERM, SIGHUP, SIGCHLD]
 
-    /// - Returns: the program's exit status, as a shell gives it.
+    /// Runs the program at `path` with the arguments `words`, and relays its connections until it exits.
+    ///
+    /// - Returns: The program's exit status, or 128 plus the signal number if a signal killed the program.
     func run(_ path: String, _ words: [String]) throws(SystemError) -> Int32 {
-        // Only this user can enter the directory.
+        // `mkdtemp` creates a directory that only the current user can access, so other users cannot connect
+        // to the socket.
         var template = Array(("/tmp/matriarch." + String(repeating: "X", count: 6)).utf8CString)
         let made = template.withUnsafeMutableBufferPointer { buffer in
             buffer.baseAddress.flatMap { mkdtemp($0) }.map { String(cString: $0) }
@@ -41,7 +48,8 @@ struct RelayedProgram {
         }
         child = try Self.spawn(path, words)
         loop.run()
-        // Each tells the primary that its session is over.
+        // This process waits for the relay threads, so that each thread can notify the primary that its
+        // session has ended.
         for carrier in carriers { carrier.join() }
         return status & 0x7F == 0 ? (status >> 8) & 0xFF : 128 + (status & 0x7F)
     }
@@ -55,7 +63,8 @@ struct RelayedProgram {
         }
     }
 
-    /// Unlike a `ChildProcess`, the program keeps the terminal and the standard input.
+    /// Starts the client program and returns its process ID. Unlike a program started with `ChildProcess`,
+    /// the client program inherits the terminal and the standard input.
     private static func spawn(_ path: String, _ words: [String]) throws(SystemError) -> pid_t {
         var (attributes, none, defaults) = (posix_spawnattr_t(), sigset_t(), sigset_t())
         posix_spawnattr_init(&attributes)
@@ -64,7 +73,8 @@ struct RelayedProgram {
         posix_spawnattr_setsigmask(&attributes, &none)
         posix_spawnattr_setsigdefault(&attributes, &defaults)
         posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF))
-        // A caller that ignores this signal would have the kernel reap the program without a word.
+        // If this process had inherited an ignored SIGCHLD, the kernel would reap the client program
+        // automatically, and its exit would go unnoticed.
         signal(SIGCHLD, SIG_DFL)
         let arguments: [UnsafeMutablePointer<CChar>?] = words.map { strdup($0) } + [nil]
         defer { for argument in arguments { free(argument) } }

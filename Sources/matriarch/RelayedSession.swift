@@ -3,12 +3,15 @@ import Glibc
 import Platform
 import Postgres
 
-/// One connection to the primary's Unix socket, which the agents carry (`RelayStep`).
+/// One connection to the Unix socket of the primary's Postgres, tunnelled through the agents. The
+/// connection's bytes are exchanged with the local agent in `RelayStep` messages.
 struct RelayedSession: Sendable {
-    /// Sends one step to the local agent. The answer is nil when that agent can't be asked.
+    /// A function that sends one step to the local agent and returns the reply, or nil if that agent cannot
+    /// be asked.
     typealias Send = @Sendable (RelayStep) -> AccountProgress?
 
-    /// A client that says nothing for this many milliseconds is reported as alive.
+    /// The keepalive interval, in milliseconds. If the client program sends nothing for this long, an empty
+    /// write tells the agents that the session is still in use.
     private static let reportEvery: Int32 = 5000
 
     private let send: Send
@@ -34,7 +37,8 @@ struct RelayedSession: Sendable {
 
     func end() { _ = ask(.close) }
 
-    /// Carries bytes both ways until one side ends. The caller closes `client`.
+    /// Relays bytes in both directions between the socket `client` and the primary, until either side closes
+    /// the connection. The caller must close `client` afterwards.
     func carry(_ client: Int32) throws(SystemError) {
         let answers: Thread
         do {
@@ -63,14 +67,17 @@ struct RelayedSession: Sendable {
         }
     }
 
-    /// - Returns: false when the session has ended.
+    /// Sends `bytes` to the primary, and retries until all of them have been accepted.
+    ///
+    /// - Returns: False if the session has ended, and true otherwise.
     private func deliver(_ bytes: ArraySlice<UInt8>, of client: Int32) -> Bool {
         var rest = bytes
         repeat {
             guard let answer = ask(.write, rest), answer.state == .running, let count = Int(answer.text)
             else { return false }
             rest = rest.dropFirst(max(0, count))
-            // While Postgres reads nothing, only the client's hangup ends the wait.
+            // Postgres is not accepting more data, so the loop pauses and retries without a time limit. It
+            // gives up only if the client disconnects.
             if count == 0, !rest.isEmpty, Self.wait(client, for: 0, milliseconds: 20) { return false }
         } while !rest.isEmpty
         return true

@@ -3,26 +3,30 @@ import Control
 import Platform
 import Supervision
 
-/// Takes one rotation through the agent, also across a change of leader.
+/// Submits one rotation of the cluster secret or of a password to the agent, and waits until the new value
+/// has taken effect. If the Raft leader changes in the meantime, the rotation is submitted again.
 struct Rotation {
+    /// The error with which a rotation fails, with the command's exit code.
     struct Failure: Error {
         let code: ExitCode
-        /// Nil when it is printed already.
+        /// The error message to print, or nil if the error has already been printed.
         let reason: String?
 
         init(_ code: ExitCode, _ reason: String?) { (self.code, self.reason) = (code, reason) }
     }
 
     let conversation: Conversation
-    /// The arguments that say what is rotated.
+    /// The arguments that select what to rotate: the role for a password, and nothing for the cluster secret.
     let subject: Arguments
 
     private static let retryInterval = Duration.milliseconds(500)
     private static let timeout = Duration.seconds(60)
-    /// The leader commits one change at a time, so a request just after another may have to be repeated.
+    /// The maximum number of times that the request is submitted. The Raft leader commits one change at a
+    /// time, so a request that closely follows another change may have to be retried.
     private static let attempts = 6
 
-    /// What this node's files hold. The agent refuses this as it would refuse the rotation.
+    /// Sends the request as a dry run, and returns the state of the file in which this node stores the secret
+    /// or password. The function throws if the agent would refuse the real rotation.
     func progress() throws(Failure) -> RotationProgress {
         let question = subject.merging([.dryRun: "true"]) { $1 }
         let reply = conversation.ask(nil, question, as: RotationProgress.self)
@@ -36,9 +40,11 @@ struct Rotation {
         return status
     }
 
-    /// Submits the new values, and waits until they are in force and in this node's file.
+    /// Submits the new secret or password in `values`, and waits until it has taken effect and this node has
+    /// written it to its file.
     ///
-    /// - Parameter lack: what a status that knows of the rotation still lacks; nil when it lacks nothing.
+    /// - Parameter lack: A function that describes what the rotation is still waiting for, or returns nil if
+    ///   the rotation has taken effect. It is called only with a status that already includes the rotation.
     func carryOut(_ values: Arguments, lack: (StatusReport, SecurityStatus) -> String?)
         throws(Failure) -> (StatusReport, RotationProgress)
     {
@@ -51,7 +57,8 @@ struct Rotation {
         let outcome = try poller.wait(Self.timeout, every: .milliseconds(100)) {
             status throws(Failure) -> (StatusReport, RotationProgress)? in
             guard let status, let told = status.document, told >= wanted else { return nil }
-            // A change that only the former leader knew of is lost, and the status does not show that.
+            // The rotation is submitted again after a new Raft leader is elected. A change that only the
+            // former leader had stored is lost, and the status does not reveal that loss.
             if told.term > wanted.term {
                 wanted = try submitAgain(request) ?? wanted
             } else if let what = status.security.flatMap({ lack(status, $0) }) {
@@ -73,7 +80,10 @@ struct Rotation {
         )
     }
 
-    /// - Returns: the version of the document that holds the rotation.
+    /// Submits the rotation, with retries while the agent replies `tryAgain`.
+    ///
+    /// - Returns: The version of the cluster document (the state that all agents share) that contains the
+    ///   rotation.
     private func submit(_ request: Arguments) throws(Failure) -> Version {
         for attempt in 1...Self.attempts {
             let (code, accepted) = conversation.askForChange(request, willRetry: attempt < Self.attempts)
@@ -84,7 +94,10 @@ struct Rotation {
         throw Failure(.tryAgain, nil)
     }
 
-    /// - Returns: nil when the new leader can't take it yet.
+    /// Submits the rotation once more, after the Raft leader has changed.
+    ///
+    /// - Returns: The version of the cluster document that contains the rotation, or nil if the new leader
+    ///   cannot accept the request yet.
     private func submitAgain(_ request: Arguments) throws(Failure) -> Version? {
         let (code, accepted) = conversation.askForChange(request, willRetry: true)
         if code == .refused { throw Failure(code, nil) }
@@ -94,7 +107,7 @@ struct Rotation {
 }
 
 extension StatusReport {
-    /// The members that this node does not hear.
+    /// The names of the members that are unreachable from this node.
     var away: [String] { members.filter { !$0.reachable }.map(\.name) }
 
     func reachable(among names: [String]) -> [String] { names.filter { !away.contains($0) } }

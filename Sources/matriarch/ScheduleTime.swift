@@ -1,18 +1,21 @@
 import Platform
 import Postgres
 
-/// The value of `--at`: a time as `restore --to-time` reads it, `in 2h`, or the next `02:00`.
+/// Parses the value of `--at`, which schedules a switchover or a restart. The value is a date and time in the
+/// syntax of `restore --to-time`, a delay such as `in 2h`, or a time of day such as `02:00`, which means its
+/// next occurrence.
 struct ScheduleTime: Equatable {
 
-    /// A later time is more likely a mistyped year than a plan.
+    /// The maximum number of days ahead that a command can be scheduled. A later time is more likely a
+    /// mistyped year than intended.
     private static let mostDays: Int64 = 366
     private static let day: Int64 = 86400
     private static let forms =
         "write it like '2026-12-18 02:00', '2026-12-18T02:00+01:00', '02:00' or 'in 2h'"
 
-    /// Since 1970.
+    /// The scheduled time, in seconds since 1970.
     let seconds: Int64
-    /// The time zone that was taken for a text without one.
+    /// The time zone that was assumed because the value named none. It is nil if no assumption was needed.
     let assumedZone: String?
 
     init(_ text: String, now: RestoreTime = .now, zone: RestoreTime.Zone = RestoreTime.localZone)
@@ -44,7 +47,8 @@ struct ScheduleTime: Equatable {
         }
     }
 
-    /// The first day on which that time of day is still ahead. A zone may be a day behind UTC or ahead of it.
+    /// Returns the next future occurrence of the time of day in `words`. The search starts with yesterday's
+    /// UTC date, because the date in the user's time zone may be a day behind or ahead of UTC.
     private static func next(_ words: String, clock: Substring, now: RestoreTime, zone: RestoreTime.Zone)
         throws(Failure) -> (time: RestoreTime, assumedZone: String?)
     {
@@ -57,7 +61,8 @@ struct ScheduleTime: Equatable {
                 let found = try read("\(date) \(words)", now: now, zone: zone)
                 if found.time > now { return found }
             } catch {
-                // An hour that a change of the clocks skipped or repeated does not matter once it is over.
+                // Parsing fails for a local time that a daylight saving change skips or repeats. The error is
+                // ignored if that hour is already in the past, and the search continues with the next day.
                 let onWall = try read("\(date) \(clock)Z", now: now, zone: zone).time
                 if onWall > RestoreTime(seconds: present + zone(present).offset - 3600) { throw error }
             }

@@ -4,11 +4,13 @@ import Platform
 import Postgres
 import Supervision
 
-/// The cluster-wide settings and parameters as a file, for `config apply` and `config export`.
+/// The cluster-wide settings of Matriarch and Postgres, in the file format that `config apply` reads and
+/// `config export` prints.
 struct SettingsFile {
+    /// A setting whose value in the file differs from its current value in the cluster.
     struct Difference: Encodable, Equatable {
         let key: String
-        /// Nil for a parameter that the cluster does not set.
+        /// The current value, or nil for a Postgres parameter that the cluster does not set.
         let from: String?
         let to: String?
 
@@ -19,14 +21,15 @@ struct SettingsFile {
 
     static let mostBytes = 1 << 20
 
-    /// All of the agents' shared settings, as they print them, and the parameters that are set.
+    /// The values by setting name. The dictionary contains every cluster-wide Matriarch setting, in the form
+    /// that the agents print, and those Postgres parameters that are set.
     private(set) var values: [String: String]
 
     init(values: [String: String]) { self.values = values }
 
-    /// As in postgresql.conf, the last line for a key counts.
+    /// Parses a settings file. As in postgresql.conf, the last value is used if a key appears more than once.
     ///
-    /// - Throws: each mistake, with its line.
+    /// - Throws: An error that lists the first 20 mistakes in the file, each with its line number.
     init(_ bytes: [UInt8], path: String) throws(Failure) {
         values = [:]
         var (shared, mistakes) = (Configuration.standard, [String]())
@@ -42,7 +45,10 @@ struct SettingsFile {
         for setting in Setting.shared { values[setting.key] = setting.text(in: shared) }
     }
 
-    /// - Returns: what is wrong with the line.
+    /// Validates one line and stores its value: a Matriarch setting in `shared`, and a Postgres parameter in
+    /// `values`.
+    ///
+    /// - Returns: An error message if the line is invalid, and nil otherwise.
     private mutating func take(_ line: ConfigurationFile.Line, _ shared: inout Configuration) -> String? {
         if SettingInclude.Kind(rawValue: line.key) != nil {
             return "\(line.key) is not supported here: copy the included settings into this file"
@@ -63,7 +69,8 @@ struct SettingsFile {
     }
 
     func differences(from present: SettingsFile) -> [Difference] {
-        // `auto` turns into `quorum` by itself.
+        // The cluster automatically changes `synchronous_mode` from `auto` to `quorum`. A file that still
+        // says `auto` therefore does not count as different from `quorum`.
         let grown = Difference(key: SharedSetting.synchronousMode.key, from: "quorum", to: "auto")
         return Set(values.keys).union(present.values.keys).sorted()
             .map { Difference(key: $0, from: present.values[$0], to: values[$0]) }

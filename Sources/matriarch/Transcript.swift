@@ -3,18 +3,22 @@ import Platform
 import Supervision
 import Synchronization
 
-/// What this run has printed, so that with `--json` a failure can end with one JSON object on stdout.
+/// Records the errors that this run of `matriarch` has printed, and whether the run has printed JSON. With
+/// `--json`, the program uses this record to end a failed command with one JSON object on stdout.
 enum Transcript {
+    /// The recorded output, which a mutex protects.
     private struct State {
         var hasJSON = false
         var errors: [String] = []
     }
 
-    /// `status --watch` may complain for days.
+    /// The maximum number of error lines that are kept. A limit is needed because `status --watch` may print
+    /// errors for days.
     private static let errorLimit = 50
     private static let state = Mutex(State())
 
-    /// Prints to stderr. Text that begins with a program's name is an error, and is kept for `failure`.
+    /// Prints `text` on stderr. Text that begins with `matriarch: ` or `matriarchd: ` counts as an error, and
+    /// is also recorded for `failure`.
     static func complain(_ text: String) {
         StandardOutput.complain(text)
         guard text.starts(with: #/matriarchd?: /#) else { return }
@@ -24,7 +28,8 @@ enum Transcript {
 
     static func noteJSON() { state.withLock { $0.hasJSON = true } }
 
-    /// The object to print for this exit code; nil after success, and when stdout has its JSON already.
+    /// Returns the JSON object to print for a command that exits with `code`. Returns nil if the command
+    /// succeeded, or if it has already printed JSON on stdout.
     static func failure(_ code: ExitCode) -> CommandFailure? {
         state.withLock { state in
             if code == .done || state.hasJSON { return nil }
@@ -34,16 +39,17 @@ enum Transcript {
     }
 }
 
-/// Prints why a command fails, and returns its exit code.
+/// Prints `reason` as an error on stderr, and returns `code` for the command to exit with.
 func fail(_ code: ExitCode, _ reason: String) -> ExitCode {
     warn(reason)
     return code
 }
 
-/// Prints an error after which the command goes on, or ends in its own way.
+/// Prints `reason` as an error on stderr. The caller either continues, or chooses the exit code itself.
 func warn(_ reason: String) { Transcript.complain("matriarch: \(reason)\n") }
 
-/// What `--json` prints for a refusal or a failure: the keys of a `CommandAnswer`, and the exit code.
+/// The JSON object that `--json` prints when a command is refused or fails. It has the same keys as a
+/// `CommandAnswer`, plus the exit code.
 struct CommandFailure: Encodable {
     private let verdict: CommandAnswer.Verdict
     private let reason: String

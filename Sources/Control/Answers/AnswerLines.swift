@@ -2,7 +2,8 @@ public import Consensus
 public import Platform
 public import Supervision
 
-/// One member as `matriarch member list` shows it; its passwords stay in the document.
+/// One member of the cluster, as a row of `matriarch member list`. The row leaves out the member's passwords,
+/// which stay in the cluster document (the state that all agents share).
 public struct MemberLine: Codable, Hashable, Sendable {
     public var name: String
     public var address: String
@@ -23,8 +24,9 @@ public struct MemberLine: Codable, Hashable, Sendable {
     }
 }
 
-/// An event with the date that people read: a line of `matriarch events`, of the journal file, and of the
-/// answer to a peer that gathers them.
+/// An event of the cluster's history, with a human-readable timestamp. This type is used for the lines of
+/// `matriarch events`, for the lines of the journal file, and for the reply to another agent that collects
+/// the events of all members.
 public struct LoggedEvent: Codable, Hashable, Sendable {
     public var time: String
     public var term: Term
@@ -37,10 +39,13 @@ public struct LoggedEvent: Codable, Hashable, Sendable {
     public var cause: EventRecord.Cause?
     public var former: String?
     public var downtime: Outage?
-    /// See `EventRecord.alarm`.
+    /// The alarm that this event raises or clears, or nil if the event belongs to no alarm. See
+    /// `EventRecord.alarm`.
     public var alarm: Problem.Key?
 
-    /// - Parameter time: of the wall clock, as `WallClock.iso8601` writes it.
+    /// Creates a timestamped event from a record.
+    ///
+    /// - Parameter time: The wall-clock time of the event, in the format of `WallClock.iso8601`.
     public init(_ record: EventRecord, time: String = WallClock.iso8601()) {
         self.time = time
         term = record.term
@@ -58,7 +63,8 @@ public struct LoggedEvent: Codable, Hashable, Sendable {
     public func isOf(_ kind: EventKind) -> Bool { self.kind == kind.rawValue }
 }
 
-/// The refusal of a name that a command was given for a member.
+/// Returns the error message for a command that was given a `name` that is not one of the cluster's
+/// `members`.
 public func notAMember(_ name: String, of members: [String]) -> String {
     "\(name) is not a member; the members are \(members.joined(separator: ", "))"
 }

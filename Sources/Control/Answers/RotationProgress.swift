@@ -1,4 +1,5 @@
-/// The role whose password `password rotate` replaces, as the operator names it.
+/// The Postgres role whose password `matriarch password rotate` replaces. The raw value is the word that the
+/// user types on the command line.
 public enum RotatedRole: String, Sendable {
     case `operator` = "operator"
     case replication = "replication"
@@ -8,17 +9,22 @@ public enum RotatedRole: String, Sendable {
     }
 }
 
-/// An agent's answer to the dry run of a rotation: where its node keeps the secret or the password.
+/// An agent's reply to the dry run of `secret rotate` or `password rotate`. The reply says in which file the
+/// agent's node stores the cluster secret or the password, and whether that file is up to date.
 public struct RotationProgress: Codable, Equatable, Sendable {
-    /// Nil on a node without a secret.
+    /// The path of the file that stores the secret or password. It is nil on a node that has no cluster
+    /// secret.
     public var file: String?
-    /// The file has the value of the committed document.
+    /// Whether `file` contains the current secret or password, which is the value that the cluster has
+    /// committed.
     public var isStored: Bool
-    /// Of the secret.
+    /// The fingerprint of the cluster secret. It is nil for a password, and on a node that has no cluster
+    /// secret.
     public var fingerprint: String?
-    /// A file of the configuration that the agent has left as it was.
+    /// The path of a secret or password file that the node's configuration names, but that the agent has not
+    /// updated. It is nil if there is no such file.
     public var outdatedFile: String?
-    /// Why a file was not written.
+    /// The reason why the agent could not write a file, or nil if no write has failed.
     public var failure: String?
 
     private enum CodingKeys: String, CodingKey {

@@ -1,7 +1,8 @@
-/// A part of what one member knows of the primary's sessions. Agents fetch these from each other, and hand
-/// them to `matriarch sessions`, which joins them: thousands of sessions fit into no single message.
+/// One page of a member's list of the client sessions on the primary. The lists are split into pages because
+/// thousands of sessions do not fit into one message. The local agent fetches the pages from the other agents
+/// and passes them to `matriarch sessions`, which joins them.
 public struct SessionPage: Hashable, Codable, Sendable {
-    /// A session as Postgres lists it.
+    /// A client session as the primary's Postgres lists it.
     public struct Backend: Hashable, Codable, Sendable {
         public var pid: Int32
         public var user: String
@@ -9,7 +10,8 @@ public struct SessionPage: Hashable, Codable, Sendable {
         public var application: String
         public var state: String
         public var usesTLS: Bool
-        /// The client's address and port as Postgres sees them; nil on its unix socket.
+        /// The client's address and port as Postgres sees them. The value is nil for a connection to
+        /// Postgres' Unix socket.
         public var seenAs: String?
 
         private enum CodingKeys: String, CodingKey {
@@ -31,12 +33,13 @@ public struct SessionPage: Hashable, Codable, Sendable {
         }
     }
 
-    /// A session as the proxy knows it that is connected to Postgres.
+    /// A client session as the proxy lists it that holds the session's connection to Postgres.
     public struct Client: Hashable, Codable, Sendable {
         public var seenAs: String
-        /// The true address and port; nil on a proxy's unix socket.
+        /// The client's real address and port. The value is nil if the client connected to a proxy's Unix
+        /// socket.
         public var address: String?
-        /// The node that the client connected to.
+        /// The name of the node that the client connected to.
         public var node: String
 
         private enum CodingKeys: String, CodingKey {
@@ -53,13 +56,15 @@ public struct SessionPage: Hashable, Codable, Sendable {
     public var node: String
     public var backends: [Backend] = []
     public var clients: [Client] = []
-    /// Where the next page begins; nil on the last.
+    /// The cursor with which to request the next page, or nil if this is the last page.
     public var next: String?
-    /// Why the member has no list.
+    /// The reason why the member could not list its sessions, or nil if the listing succeeded.
     public var failure: String?
-    /// With a failure: the member's address, from which its proxy's sessions come.
+    /// The address of a member that failed to list its proxy's clients; nil otherwise. Sessions that reach
+    /// Postgres from this address may have come through that proxy.
     public var host: String?
-    /// The backends were read after the proxies had answered.
+    /// Whether this page belongs to the second listing of the backends. The backends are listed twice: once
+    /// before the proxies are asked for their clients, and once afterwards.
     public var isSecondLook = false
 
     private enum CodingKeys: String, CodingKey {

@@ -1,15 +1,17 @@
 internal import Config
 public import Supervision
 
-/// One line of `matriarch config show`.
+/// One setting, as a row of `matriarch config show`.
 public struct SharedSettingLine: Codable, Hashable, Sendable {
     public var key: String
     public var value: String
-    /// The value that is accepted and not yet in force; nil when none is pending.
+    /// A new value that the cluster has accepted, but that has not taken effect yet. It is nil if no change
+    /// is pending.
     public var becomes: String?
-    /// A remark for each member that has another value or did not answer; nil when all have this one.
+    /// One remark for each member that uses a different value or did not answer. It is nil if all members use
+    /// `value`.
     public var remarks: [String]?
-    /// Where the value of the asked member comes from; nil for a value that the whole cluster shares.
+    /// The source of the value on the member that answered the command. It is nil for a cluster-wide setting.
     public var origin: String?
 
     public init(key: String, value: String, becomes: String? = nil) {
@@ -19,28 +21,34 @@ public struct SharedSettingLine: Codable, Hashable, Sendable {
     }
 }
 
-/// Why a change of the shared settings makes no sense.
+/// An error that says why a command was refused, usually because a requested change of the cluster-wide
+/// settings is invalid.
 public struct SettingsRefusal: Error, Equatable, CustomStringConvertible {
     public let description: String
-    /// What the command exits with.
+    /// The exit code with which the command reports this error.
     public var exitCode = ExitCode.refused
 }
 
 extension SettingsChange {
-    /// - Parameter arguments: of `matriarch config set`, `reset` or `apply`.
+    /// Parses and validates the change of settings that a command asks for.
+    ///
+    /// - Parameter arguments: The arguments of `matriarch config set`, `config reset` or `config apply`.
     public init(_ arguments: Arguments) throws(SettingsRefusal) {
         func lines(_ key: Flag) -> [String] {
             arguments[key]?.split(separator: "\n").map(String.init) ?? []
         }
-        // `apply` sends both kinds of lines in place of its file.
+        // `config apply` replaces its file argument with a list of changes. A `KEY=VALUE` line sets a value,
+        // and a line with only a key resets that key.
         try self.init(
             setting: lines(.settings) + lines(.file).filter { $0.contains("=") },
             resetting: lines(.keys) + lines(.file).filter { !$0.contains("=") })
     }
 
+    /// Parses and validates a change of settings.
+    ///
     /// - Parameters:
-    ///   - words: each `KEY=VALUE`.
-    ///   - keys: what is to be as if nobody had set it.
+    ///   - words: The settings to set, each in the form `KEY=VALUE`.
+    ///   - keys: The names of the settings to reset, as if they had never been set.
     package init(setting words: [String], resetting keys: [String] = []) throws(SettingsRefusal) {
         self.init()
         var seen: Set<String> = []
@@ -65,7 +73,8 @@ extension SettingsChange {
             guard name.wholeMatch(of: #/[a-z_][a-z0-9_]*(\.[a-z_][a-z0-9_]*)?/#) != nil else {
                 throw SettingsRefusal(description: "'\(key)' is not a valid setting name")
             }
-            // A control character could end the line in Postgres' file and so corrupt the file.
+            // A control character could end the line in Postgres' configuration file, and so corrupt that
+            // file.
             if let value, value.unicodeScalars.contains(where: Self.isControl) {
                 throw SettingsRefusal(
                     description: "\(name): the value has a line break or another control character")

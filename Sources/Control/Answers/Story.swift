@@ -1,19 +1,23 @@
 internal import FoundationEssentials
 internal import Supervision
 
-/// How a member came to be the open primary: what of the history belongs together, folded into one.
+/// A summary of one takeover, such as a failover or a switchover, in which a member began to accept writes as
+/// the primary. The summary groups all events of the cluster's history that belong to the takeover.
 public struct Story: Hashable, Codable, Sendable {
-    /// The opening itself, with its cause and phases.
+    /// The event that records when the new primary began to accept writes. This event contains the takeover's
+    /// cause and the duration of each phase.
     public var opening: LoggedEvent
-    /// What went before it and came of it, oldest first.
+    /// The other events of the takeover, from before and after `opening`, oldest first.
     public var events: [LoggedEvent]
 
-    /// The sum of the opening's phases.
+    /// The total duration of the takeover's phases, in milliseconds.
     public var milliseconds: Double { opening.phases.reduce(0) { $0 + $1.milliseconds } }
 
-    /// Such as `5600 ms without writes`; nil where writes have not stopped.
+    /// The write downtime as text, such as `5600 ms without writes`. It is nil if the takeover did not
+    /// interrupt writes.
     public var downtime: String? {
-        // The phases that an agent before release 0.5 has recorded may be only the end of the outage.
+        // Agents older than release 0.5 record no downtime, so the sum of the phases is used instead. Those
+        // phases may cover only the end of the outage.
         guard opening.downtime != nil || ![.founded, .returned].contains(opening.cause) else { return nil }
         let isLowerBound = opening.downtime?.isLowerBound ?? (opening.cause != .switchover)
         let length = Story.length(opening.downtime.map { Double($0.milliseconds) } ?? milliseconds)
@@ -25,10 +29,11 @@ public struct Story: Hashable, Codable, Sendable {
         return whole < 10_000 ? "\(whole) ms" : "\(whole / 1000).\(whole % 1000 / 100) s"
     }
 
-    /// The former primary; nil when there was none, or it was the same member.
+    /// The name of the former primary. It is nil if there was no primary before, or if the same member was
+    /// the primary.
     public var former: String? { opening.former }
 
-    /// In one sentence.
+    /// One sentence that says which member became the primary, and why.
     public var text: String {
         let new = opening.node
         let old = former == new ? nil : former
@@ -47,7 +52,8 @@ public struct Story: Hashable, Codable, Sendable {
         }
     }
 
-    /// The failure that cost the former primary its role, as its own events describe it.
+    /// A description of the failure that stopped the former primary, taken from the events of the former or
+    /// the new primary. It is nil if those events record no failure.
     private var failure: String? {
         let kinds: [EventKind] = [.postgresHung, .stateUnwritten, .postgresEnded, .fenced, .stopping]
         let told = events.filter { $0.node == former || $0.node == opening.node }
@@ -56,17 +62,21 @@ public struct Story: Hashable, Codable, Sendable {
     }
 }
 
-/// The history as people read it.
+/// One entry in the output of `matriarch events`: either a single event, or the summary of a takeover, in
+/// which a member became the primary.
 public enum HistoryEntry: Hashable, Sendable {
     case event(LoggedEvent)
     case story(Story)
 
-    /// An opening is looked back from for this much more than its phases tell: clocks of two nodes differ.
+    /// The number of seconds by which the search for a takeover's events starts earlier than the takeover's
+    /// first phase. The margin is needed because the clocks of two nodes differ.
     private static let slack = 2.0
-    /// Routine that follows an opening is part of its story for so long, in seconds.
+    /// The number of seconds after a new primary begins to accept writes during which routine events still
+    /// count as part of the takeover.
     private static let aftermath = 30.0
 
-    /// Folds what belongs to one opening together. What calls for a person is also left where it was.
+    /// Groups the events of each takeover into one `Story`. An event that is not routine, such as a warning,
+    /// also remains a separate entry, so that the operator does not miss it.
     public static func folded(_ events: [LoggedEvent]) -> [HistoryEntry] {
         let times = events.map(\.seconds)
         var stories: [Int: Story] = [:]
@@ -92,29 +102,33 @@ public enum HistoryEntry: Hashable, Sendable {
 }
 
 extension LoggedEvent {
-    /// What an operator changed, and what became of data, settings or sessions beside a takeover.
+    /// The kinds of event that are never hidden in the summary of a takeover. They record an operator's
+    /// changes, or what happened to data, settings or sessions.
     private static let weighty: [EventKind] = [
         .note, .settings, .reinit, .memberLeaving, .failoverLoopOver, .scheduled, .sessionsMoved,
         .clusterDemoted, .clusterPromoted, .memberStopped, .resolved,
     ]
 
-    /// Whether the event can be left out when a takeover went well.
+    /// Whether the event is a routine step, which the history may hide inside the summary of a successful
+    /// failover or switchover.
     public var isRoutine: Bool {
         (level == "info" || level == "notice") && alarm == nil && !Self.weighty.contains(where: isOf)
     }
 
-    /// Since 1970; nil when the time can't be read.
+    /// The time of the event in seconds since 1970, or nil if `time` cannot be parsed.
     public var seconds: Double? {
         let style = Date.ISO8601FormatStyle(includingFractionalSeconds: true)
         return (try? style.parse(time))?.timeIntervalSince1970
     }
 
-    /// The histories of several nodes as one, by time; where clocks may be to blame, by term.
+    /// Merges the event histories of several nodes into one list, ordered by time. Events that are so close
+    /// together that clock skew could have swapped them are ordered by Raft term instead.
     public static func merged(_ histories: [[LoggedEvent]]) -> [LoggedEvent] {
         var rest = histories.map { history in history.map { ($0, $0.seconds ?? 0) }[...] }
         var merged: [LoggedEvent] = []
         while let earliest = rest.compactMap({ $0.first?.1 }).min() {
-            // Term 0 is of a node that knew of no cluster yet: it says nothing about the others.
+            // A node records term 0 while it does not know a cluster yet, so that term says nothing about the
+            // order relative to other nodes' events.
             let near = rest.indices.filter { (rest[$0].first?.1 ?? .infinity) <= earliest + clockError }
             let terms = near.compactMap { rest[$0].first?.0.term }.filter { $0 > 0 }
             let next = near.min { left, right in
@@ -126,7 +140,7 @@ extension LoggedEvent {
         return merged
     }
 
-    /// Two synchronized clocks differ by fewer seconds than this.
+    /// The largest difference that is expected between the synchronized clocks of two nodes, in seconds.
     private static let clockError = 1.0
 
     private static func key(_ head: (LoggedEvent, Double)?, _ least: UInt64) -> (UInt64, Double, String) {

@@ -1,17 +1,19 @@
 internal import Config
 
-/// A command line that makes sense.
+/// A parsed and valid command line of `matriarch`: the command to run, and its arguments.
 public struct Invocation: Equatable, Sendable {
     public let entry: CommandEntry
-    /// The name that was typed: the entry's own or an alias.
+    /// The command name that the user typed. This is either the name of `entry` or one of its aliases.
     public let typedName: String
-    /// Without `config` and `help`.
+    /// The values of the command's flags and operand, except for `--config` and `--help`.
     public var arguments: Arguments
-    /// The settings file that was named.
+    /// The path of the configuration file that `--config` names, or nil if that flag was not given.
     public var config: String?
-    /// What another program is to be given.
+    /// The remaining words, which the command passes to another program. For example, `matriarch connect`
+    /// passes them to psql.
     public var rest: [String] = []
-    /// Empty unless it was typed in the words of another tool.
+    /// What a patronictl or repmgr command line assumes about the cluster, such as the cluster's name. The
+    /// value is empty if the user typed a native Matriarch command.
     public var assumptions = Assumptions()
 
     public var wantsJSON: Bool { has(.json) }
@@ -19,23 +21,25 @@ public struct Invocation: Equatable, Sendable {
     public subscript(flag: Flag) -> String? { arguments[flag] }
 }
 
-/// What a command line asks for.
+/// The result of parsing a command line: run a command, print help, or print the version.
 public enum ParsedArguments: Equatable, Sendable {
     case run(Invocation)
-    /// Text for stdout.
+    /// The program prints this text, such as a help page, to stdout.
     case help(String)
     case version
 }
 
-/// A command line that makes no sense: exit code 64.
+/// An error that says why a command line is invalid. The program then exits with code 64.
 public struct UsageError: Error, Equatable, CustomStringConvertible {
-    /// What is wrong, and what would be right; one or two lines.
+    /// A message of one or two lines that says what is wrong and how to correct it.
     public let description: String
 }
 
+/// Parses the command line of `matriarch`, using the commands that `CommandTable` declares.
 public enum ArgumentParser {
-    /// Reads the arguments after the program's name. Flags may stand before, between and after a command's
-    /// words. A command line that is none of ours may be one of patronictl or repmgr.
+    /// Parses the arguments that follow the program's name. Flags may come before, between and after the
+    /// words of the command. If the arguments are not a valid Matriarch command, the parser tries to
+    /// translate them from the syntax of patronictl or repmgr.
     public static func parse(_ arguments: [String]) throws(UsageError) -> ParsedArguments {
         do { return try parseOwn(arguments) } catch {
             guard let translation = try ForeignCommandTranslation.of(arguments) else { throw error }
@@ -71,7 +75,8 @@ public enum ArgumentParser {
         }
         var rest = extra + beyond
         let taken = entry.operand.map { $0.isRepeated ? rest.count : min(rest.count, 1) } ?? 0
-        // Line breaks part the words on their way to the agent: one within a word would make it two.
+        // The values of a repeated operand are joined with line breaks for the agent. A line break inside one
+        // value would therefore split that value in two.
         if let broken = rest.prefix(taken).first(where: { $0.unicodeScalars.contains("\n") }),
             entry.operand?.isRepeated == true
         {
@@ -94,13 +99,15 @@ public enum ArgumentParser {
 
     // MARK: Words and flags
 
+    /// A flag as the user typed it, before it is checked against the command's flags.
     private struct Given {
         let name: String
         var value: String?
     }
 
-    /// Parts the command's words from the flags; which flags take a value is known from the whole table, as
-    /// the command may come later.
+    /// Separates the arguments into the command's words, the flags, and everything after `--`. A flag may
+    /// come before the command's name, so the flags of all commands are consulted to decide whether a flag
+    /// takes a value.
     private static func split(
         _ arguments: [String]
     ) throws(UsageError) -> (words: [String], flags: [Given], beyond: [String]) {
@@ -140,7 +147,8 @@ public enum ArgumentParser {
 
     // MARK: The command
 
-    /// The longest name that the words begin with.
+    /// Finds the command with the longest name that `words` begin with. Returns the command's entry, the name
+    /// as typed, and the remaining words.
     private static func command(
         _ words: [String]
     ) throws(UsageError) -> (entry: CommandEntry, typed: String, extra: [String]) {

@@ -1,21 +1,24 @@
 public import Supervision
 
-/// What a command line of patronictl or repmgr says of the cluster. The status must bear it out before the
-/// command runs.
+/// What a command line in the syntax of patronictl or repmgr assumes about the cluster, such as the cluster's
+/// name or the current primary. These assumptions are checked against the cluster's status before the command
+/// runs.
 public struct Assumptions: Equatable, Sendable {
-    /// The member that a switchover makes the primary.
+    /// The member that a switchover is to make the primary.
     enum Target: Equatable {
         case thisNode
-        /// patronictl's first operand names the cluster, and ours a member.
+        /// A name that could be the cluster's or a member's. The first operand of patronictl names the
+        /// cluster, whereas an operand of a Matriarch command names a member.
         case clusterOrMember(String)
     }
 
     var cluster: String?
     var primary: String?
     var target: Target?
-    /// An operand that patronictl would read as the cluster's name, and so as all members.
+    /// An operand that must be a member's name. The command is refused if this is the cluster's name, because
+    /// patronictl would read that name as "all members".
     var member: String?
-    /// For stderr: where the command does less than was typed.
+    /// Notes to print on stderr. Each note names a part of the typed command line that is ignored.
     public internal(set) var notes: [String] = []
 
     public var needsStatus: Bool { cluster != nil || primary != nil || target != nil || member != nil }
@@ -27,12 +30,14 @@ public struct Assumptions: Equatable, Sendable {
 }
 
 extension Invocation {
-    /// Whether it restarts or clones a member of that name. patronictl has the cluster's name in that place.
+    /// Returns whether this command is a `restart` or `reinit` whose NODE operand is `name`. Callers test the
+    /// cluster's name, because patronictl expects the cluster's name in that position.
     public func namesAsMember(_ name: String) -> Bool {
         [.restart, .reinit].contains(entry.id) && self[.node] == name
     }
 
-    /// The invocation with the target that its assumptions mean, if they hold in this cluster.
+    /// Checks `assumptions` against the cluster's `status`, and throws if one of them is false. Returns this
+    /// invocation, with `--to` set if the assumptions imply a switchover target.
     public func settled(by status: StatusReport) throws(SettingsRefusal) -> Invocation {
         let members = status.members.map(\.name)
         func usage(_ text: String) -> SettingsRefusal { SettingsRefusal(description: text, exitCode: .usage) }
@@ -41,7 +46,8 @@ extension Invocation {
         }
         let notOne = "\(status.cluster) is the cluster's name; \(Assumptions.oneMember(typedName))"
         if assumptions.member == status.cluster { throw usage(notOne) }
-        // This is one of our own command lines, and is refused as for any name that is no member's.
+        // `restart CLUSTER` and `reinit CLUSTER` are valid Matriarch syntax. They therefore fail with the
+        // same exit code as for any other name that is not a member, and not with a usage error.
         if namesAsMember(status.cluster), !(members + [status.node]).contains(status.cluster) {
             throw SettingsRefusal(description: notOne)
         }

@@ -1,8 +1,8 @@
-/// The identity of a command of `matriarch`. The raw value is its name on the command line and on the control
-/// socket.
+/// Identifies a command of the `matriarch` program. The raw value is the command's name, both on the command
+/// line and in requests on the agent's control socket.
 ///
-/// The command line and the agent switch over these cases exhaustively, so the compiler lists what a new
-/// command needs. A test checks that each case has one entry in `CommandTable`.
+/// The `matriarch` program and the agent both switch over these cases exhaustively, so the compiler shows
+/// every place that must handle a new command. A test checks that each case has one entry in `CommandTable`.
 public enum CommandID: String, CaseIterable, Sendable {
     case status = "status"
     case alarms = "alarms"
@@ -15,7 +15,8 @@ public enum CommandID: String, CaseIterable, Sendable {
     case memberRemove = "member remove"
     case memberPromoteVoter = "member promote-voter"
     case memberDemoteVoter = "member demote-voter"
-    /// A request of the command line to the agent; no operator types it.
+    /// An internal request that asks the agent to preview the removal of a member or of its vote. Only the
+    /// `matriarch` program sends this request; a user cannot type it.
     case memberPreview = "member preview"
     case reinit = "reinit"
     case restart = "restart"
@@ -49,7 +50,8 @@ public enum CommandID: String, CaseIterable, Sendable {
     case accessReset = "access reset"
     case sessions = "sessions"
     case certificateAuthority = "certificate authority"
-    /// A request of the command line to the agent, for the commands on roles and databases.
+    /// An internal request that the `matriarch` program sends to the agent to carry out the commands that
+    /// manage roles and databases.
     case accountRequest = "account request"
     case configShow = "config show"
     case configSet = "config set"

@@ -1,5 +1,7 @@
+/// The declarations of the `backup` commands and of `restore`.
 extension CommandTable {
-    /// The flags that name a repository and open it. `RepositoryArguments` reads them.
+    /// The flags that give the location of a backup repository and the credentials to access it.
+    /// `RepositoryArguments` parses their values.
     public static let repositoryFlags = [
         CommandFlag(
             .repository, "PLACE",

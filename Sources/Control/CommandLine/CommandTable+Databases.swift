@@ -1,3 +1,4 @@
+/// The declarations of the commands for settings, users, databases and sessions.
 extension CommandTable {
     static let settings = [
         CommandEntry(
@@ -54,7 +55,7 @@ extension CommandTable {
     private static let app = CommandOperand(.app)
     private static let superuser = CommandFlag(
         .superuser, help: "make the user a superuser, who may do anything in any database")
-    /// Of `url` and `attach`.
+    /// The `--format` flag of the commands `url` and `attach`.
     static let urlFormat = CommandFlag(
         .format, "FORMAT",
         help: "the URL format: libpq (default; lists all members), single (one host) or jdbc"
@@ -153,7 +154,8 @@ extension CommandTable {
 }
 
 extension CommandEntry {
-    /// The program sends the agent an `account request` for it, or logs in to Postgres itself.
+    /// Declares a command that manages users or databases. To run such a command, the `matriarch` program
+    /// either sends an `account request` to the agent, or logs in to Postgres itself.
     fileprivate init(
         id: CommandID, summary: String, details: String, operand: CommandOperand? = nil,
         flags: [CommandFlag] = []

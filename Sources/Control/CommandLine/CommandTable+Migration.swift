@@ -1,3 +1,5 @@
+/// The declarations of the commands for standby clusters, for migrating to or from Matriarch, and for major
+/// upgrades.
 extension CommandTable {
     static let migration: [CommandEntry] = [
         CommandEntry(

@@ -1,5 +1,7 @@
 internal import Supervision
 
+/// The declarations of the commands for access rules (pg_hba.conf), certificates, and the rotation of secrets
+/// and passwords.
 extension CommandTable {
     private static let changeFlags = [dryRun, CommandFlag(.yes, help: "do not ask for confirmation"), noWait]
 
@@ -109,18 +111,21 @@ extension CommandTable {
             ] + rotationFlags, place: .leader),
     ]
 
-    /// The secrets that the command line sends along. They are no flags, since every user sees arguments.
+    /// The arguments that the `matriarch` program adds to a command's request, and that a user cannot type as
+    /// flags. Most of them are secrets, which must not be flags because every user of the machine can see a
+    /// process's command line.
     static let drawnArguments: [CommandID: [Flag]] = [
         .secretRotate: [.key, .secret], .passwordRotate: [.password], .clusterDemote: [.password],
         .checks: [.round],
     ]
 }
 
-/// The answer to `matriarch certificate authority`.
+/// The agent's reply to `matriarch certificate authority`.
 public struct AuthorityAnswer: Codable, Sendable {
-    /// In PEM form.
+    /// The certificate of the cluster's built-in certificate authority, in PEM format.
     public var certificate: String
-    /// The members that present another certificate, which this authority does not verify.
+    /// The names of the members whose Postgres presents a certificate that the built-in authority did not
+    /// issue.
     public var ownCertificates: [String]
 
     private enum CodingKeys: String, CodingKey {

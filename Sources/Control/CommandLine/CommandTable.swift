@@ -1,33 +1,37 @@
 internal import Config
 
-/// An option of a command.
+/// The declaration of one flag of a `matriarch` command, such as `--to NODE`.
 public struct CommandFlag: Hashable, Sendable {
     public let id: Flag
-    /// Without the dashes: `to`.
+    /// The flag's name without the leading dashes, such as `to`.
     public var name: String { id.rawValue }
-    /// What stands for its value in the help (`NODE`); nil for a switch.
+    /// The placeholder for the flag's value in the help, such as `NODE`. It is nil if the flag takes no
+    /// value.
     public let value: String?
     public let help: String
 
-    /// It may be given several times, and its values travel as lines.
+    /// Whether the flag may be given several times. The values are then joined into one string, with one
+    /// value on each line.
     let isRepeated: Bool
 
     init(_ id: Flag, _ value: String? = nil, help: String, repeated: Bool = false) {
         (self.id, self.value, self.help, isRepeated) = (id, value, help, repeated)
     }
 
-    /// `--to NODE`.
+    /// The flag as the help shows it, such as `--to NODE`.
     var usage: String { "--\(name)" + (value.map { " \($0)" } ?? "") }
 }
 
-/// A word that follows a command's name: `matriarch member remove NODE`.
+/// The declaration of a command's positional argument, such as NODE in `matriarch member remove NODE`.
 public struct CommandOperand: Hashable, Sendable {
-    /// `NODE`.
+    /// The placeholder for the operand in the help, such as `NODE`.
     public let value: String
     public let isRequired: Bool
-    /// Under which name it travels with the flags; no command has a flag of that name, too.
+    /// The key under which the operand's value is stored in `Arguments`, next to the values of the flags. A
+    /// command must not also have a flag with this name.
     public let key: Flag
-    /// One or more, which travel as lines.
+    /// Whether the operand may have several values. The values are then joined into one string, with one
+    /// value on each line.
     public let isRepeated: Bool
 
     init(_ key: Flag, _ value: String? = nil, required: Bool = true, isRepeated: Bool = false) {
@@ -38,49 +42,55 @@ public struct CommandOperand: Hashable, Sendable {
     var usage: String { (isRequired ? value : "[\(value)]") + (isRepeated ? "…" : "") }
 }
 
-/// A command of `matriarch`: the one truth for its parser, its help and the agent's check of permissions.
+/// The declaration of one `matriarch` command. The argument parser, the help and the agent's permission check
+/// are all derived from this declaration.
 public struct CommandEntry: Hashable, Sendable {
+    /// The process that executes a command.
     public enum Place: Hashable, Sendable {
-        /// By the program itself; no agent is needed.
+        /// The `matriarch` program executes the command itself, and needs no running agent.
         case program
-        /// By the agent of this node.
+        /// The agent on this node executes the command.
         case agent
-        /// By the leader; the agent of this node passes it on.
+        /// The agent on this node forwards the command to the Raft leader, which executes it.
         case leader
     }
 
     public let id: CommandID
     public private(set) var aliases: [String] = []
     public let summary: String
-    /// What else a person should know before running it.
+    /// The help text that follows the summary. It says what a user should know before running the command.
     public let details: String
     public private(set) var operand: CommandOperand?
     public private(set) var flags: [CommandFlag] = []
-    /// Any user of the machine may run it; otherwise only root and the agent's user may.
+    /// Whether the command only reads, so that any user of the machine may run it. Otherwise only root and
+    /// the agent's user may run the command.
     public private(set) var isReadOnly = false
     public let place: Place
-    /// What it may exit with, besides `usage` and `configuration`.
+    /// The exit codes that the command can return, in addition to `usage` and `configuration`, which every
+    /// command can return.
     public private(set) var exits: [ExitCode] = [.done, .refused, .unreachable, .tryAgain, .notPermitted]
-    /// All other words are for another program.
+    /// Whether the command accepts extra arguments and passes them to another program, as `connect` does with
+    /// psql.
     public private(set) var takesRest = false
 
-    /// One or two words.
+    /// The command's name, which has one or two words, such as `status` or `member list`.
     public var name: String { id.rawValue }
 
-    /// Whether a request may carry an argument of that name.
+    /// Returns whether a request to the agent for this command may contain `argument`.
     public func takes(_ argument: Flag) -> Bool {
         flag(argument.rawValue) != nil || operand?.key == argument
             || CommandTable.drawnArguments[id]?.contains(argument) == true
     }
 
-    /// The table's flags and the common ones.
+    /// The command's own flags, followed by the flags that every command accepts.
     var allFlags: [CommandFlag] { flags + CommandTable.commonFlags }
 
     public func flag(_ name: String) -> CommandFlag? { allFlags.first { $0.name == name } }
 }
 
+/// The declarations of all `matriarch` commands, with their flags and help texts.
 public enum CommandTable {
-    /// Taken by every command.
+    /// The flags that every command accepts.
     public static let commonFlags = [
         CommandFlag(
             .config, "FILE", help: "the configuration file (default: \(ConfigurationSources.standardPath))"),
@@ -383,8 +393,9 @@ public enum CommandTable {
             place: .program, exits: [.done, .refused, .notPermitted]),
     ]
 
-    /// What only the command line asks of the agent. The dry run of a change of the members is a request of
-    /// its own, so that an agent without dry runs can never take it for the change.
+    /// The internal requests that the `matriarch` program sends to the agent, and that a user cannot type.
+    /// The dry run of a membership change is a separate request, so that an older agent that does not support
+    /// dry runs can never mistake it for the real change.
     static let requests = [
         CommandEntry(
             id: .memberPreview, summary: "Internal: preview the removal of a member or of its vote.",
@@ -401,10 +412,12 @@ public enum CommandTable {
             place: .agent),
     ]
 
-    /// The entry of a request on the control socket.
+    /// Returns the declaration of the command or internal request called `name`, or nil if there is none. The
+    /// agent uses this to look up a request that arrives on its control socket.
     static func request(_ name: String) -> CommandEntry? { entry(name) ?? requests.first { $0.name == name } }
 
-    /// The entry of a name or an alias.
+    /// Returns the declaration of the command whose name or alias is `name`, or nil if there is no such
+    /// command.
     public static func entry(_ name: String) -> CommandEntry? {
         all.first { $0.name == name || $0.aliases.contains(name) }
     }

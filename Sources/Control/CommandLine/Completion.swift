@@ -1,22 +1,23 @@
 internal import Platform
 
-/// Completion of `matriarch` in shells.
+/// Generates the tab-completion scripts of `matriarch` for bash, zsh and fish.
 enum Completion {
-    /// Prints the names of all members, for whatever stands for a NODE.
+    /// A shell pipeline that prints the names of all members. The scripts use it to complete a NODE argument.
     private static let members = "matriarch member list 2>/dev/null | sed '1d;s/ .*//'"
 
-    /// A name as typed, and the entry behind it.
+    /// Every command name and alias that a user can type, each with the command's declaration.
     private static let names = CommandTable.all.flatMap { entry in
         ([entry.name] + entry.aliases).map { (name: $0, entry: entry) }
     }
 
-    /// The first words of all names, each once, in the order of the table.
+    /// The first words of all command names, without duplicates, in the order of `CommandTable`.
     private static let firstWords = names.reduce(into: [String]()) { words, pair in
         let word = String(pair.name.split(separator: " ")[0])
         if !words.contains(word) { words.append(word) }
     }
 
-    /// What may follow a first word that is no command by itself: `member` → `list`, `remove`…
+    /// Returns the second words of the two-word commands that begin with `word`. For example, `member` can be
+    /// followed by `list` or `remove`.
     private static func followers(of word: String) -> [(name: String, entry: CommandEntry)] {
         names.compactMap { pair in
             let words = pair.name.split(separator: " ")
@@ -31,7 +32,8 @@ enum Completion {
             ?? "One of: " + followers(of: word).map(\.name).joined(separator: ", ") + "."
     }
 
-    /// The flags whose value is of that kind, as a pattern of `case`.
+    /// Returns a pattern for a shell `case` statement, such as `--from | --to`. The pattern matches the flags
+    /// that take a value and for which `include` returns true.
     private static func pattern(_ include: (CommandFlag) -> Bool) -> String {
         Set(CommandTable.valueFlags.filter(include).map { "--" + $0.name }).sorted().joined(separator: " | ")
     }

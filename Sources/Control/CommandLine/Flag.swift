@@ -1,4 +1,5 @@
-/// The name of a flag or an operand, on the command line and on the control socket.
+/// The name of a flag or an operand of a `matriarch` command. The raw value is used both on the command line
+/// and in requests on the agent's control socket.
 public enum Flag: String, CaseIterable, Sendable, CustomStringConvertible {
     case abort, address, all, app, at, check, command, config, database, directory, dynamic, effective, file
     case follow, `for`, force, format, from, help, host, ident, json, keep, key, keys, latest, major, maps
@@ -28,5 +29,5 @@ public enum Flag: String, CaseIterable, Sendable, CustomStringConvertible {
     public var description: String { rawValue }
 }
 
-/// The values of a command's flags and operands. A switch has "true".
+/// The values of a command's flags and operands. A flag that takes no value is stored with the value "true".
 public typealias Arguments = [Flag: String]

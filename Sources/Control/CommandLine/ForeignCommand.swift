@@ -1,45 +1,57 @@
-/// A command of patronictl or repmgr, and what becomes of it here. `ForeignCommandTable` lists them.
+/// A command of patronictl or repmgr, together with its translation into a Matriarch command.
+/// `ForeignCommandTable` lists these commands.
 struct ForeignCommand: Sendable {
-    /// What the words after the command's name are.
+    /// The positional arguments that a patronictl or repmgr command accepts after its name.
     enum Operands: Sendable {
+        /// The command takes no operands.
         case none
-        /// `[CLUSTER]`
+        /// The command takes an optional cluster name: `[CLUSTER]`.
         case cluster
-        /// `[CLUSTER|NODE]`, where the node becomes the primary.
+        /// The command takes either the cluster's name or the node that is to become the primary:
+        /// `[CLUSTER|NODE]`.
         case clusterOrTarget
-        /// `[CLUSTER] NODE`
+        /// The command takes an optional cluster name and a node name: `[CLUSTER] NODE`.
         case clusterAndNode
-        /// `[CLUSTER] [NODE] restart|switchover`
+        /// The command takes the operands of `patronictl flush`: `[CLUSTER] [NODE] restart|switchover`.
         case flush
-        /// None, and the node that the command is typed on becomes the primary.
+        /// The command takes no operands, and the node on which the user runs it is to become the primary.
         case thisNode
     }
 
+    /// What Matriarch does when a user types the patronictl or repmgr command.
     enum Meaning: Sendable {
-        /// The words of our command.
+        /// Matriarch runs its own equivalent command, which consists of these words.
         case runs([String], Operands)
-        /// What to type instead, or why nothing is needed.
+        /// Matriarch runs nothing, and prints this message. The message says what to type instead, or why no
+        /// command is needed.
         case advice(String)
     }
 
+    /// A flag of a patronictl or repmgr command.
     struct Flag: Sendable {
+        /// How a patronictl or repmgr flag is translated for Matriarch.
         enum Effect: Sendable {
-            /// One of our flags, with the value if there is one.
+            /// The flag is replaced by this Matriarch flag, which gets the same value, if there is one.
             case becomes(Control.Flag)
-            /// It asks for what happens anyway.
+            /// The flag is dropped, because it asks for something that Matriarch does anyway.
             case ignored
             case refused(String)
-            /// Our flags for each value that has a counterpart, and the advice for the others.
+            /// The flag's value selects a list of Matriarch flags from the dictionary. Any other value is
+            /// refused with the message in `otherwise`.
             case choice([String: [String]], otherwise: String)
-            /// The other tool's `--force`, which never consents to a loss here.
+            /// The flag is the `--force` of patronictl or repmgr. It is dropped with a note, and is never
+            /// translated to Matriarch's `--force`, which would accept data loss.
             case force
-            /// Its value, if any, is an interval in seconds.
+            /// The flag is translated to `--watch`. It may be followed by an interval in seconds, which is
+            /// ignored.
             case watch
-            /// Its value is a time, or `now`.
+            /// The flag's value is a time, which is passed to `--at`, or the word `now`, which runs the
+            /// command immediately.
             case scheduled
-            /// Its value names the member that must be the primary.
+            /// The flag's value names the member that the user expects to be the current primary.
             case primary
-            /// Its value is KEY=VALUE, and the key of a Postgres setting begins with `prefix`.
+            /// The flag's value has the form KEY=VALUE and changes a Postgres setting. KEY must be `prefix`
+            /// followed by the setting's name.
             case setting(prefix: String)
         }
 
@@ -47,7 +59,10 @@ struct ForeignCommand: Sendable {
         let takesValue: Bool
         let effect: Effect
 
-        /// - Parameter spellings: parted by spaces; a last `=` says that a value follows.
+        /// Declares a flag.
+        ///
+        /// - Parameter spellings: The flag's alternative names, separated by spaces. A final `=` means that
+        ///   the flag takes a value, as in `-f --format =`.
         init(_ spellings: String, _ effect: Effect) {
             self.spellings = spellings.split(separator: " ").map(String.init).filter { $0 != "=" }
             takesValue = spellings.hasSuffix("=")

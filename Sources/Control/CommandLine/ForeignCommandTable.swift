@@ -1,5 +1,6 @@
-/// What users of patronictl and repmgr type. Only a command line that our own table refuses is looked up
-/// here, so no entry changes the meaning of one of our commands.
+/// The commands of patronictl and repmgr that `matriarch` recognizes. This table is consulted only for a
+/// command line that is not a valid Matriarch command, so no entry can change the meaning of a Matriarch
+/// command.
 enum ForeignCommandTable {
     static let all = adding(patroniFlags, to: patroni) + adding(repmgrFlags, to: repmgr) + [logs]
 
@@ -19,7 +20,9 @@ enum ForeignCommandTable {
         }
     }
 
-    /// The other tool's file or address may lead to another cluster than this machine's.
+    /// Refuses the flags with which patronictl and repmgr select a configuration file or a server. Ignoring
+    /// these flags would be unsafe, because they may refer to a different cluster than the one on this
+    /// machine.
     private static let local = ForeignCommand.Flag.Effect.refused(
         "The matriarch command always connects to the agent on this machine. If matriarch.conf is "
             + "not in the default place, use --config FILE")

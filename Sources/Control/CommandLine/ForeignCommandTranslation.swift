@@ -1,15 +1,17 @@
-/// A command line of patronictl or repmgr in our words.
+/// The translation of a patronictl or repmgr command line into the arguments of a Matriarch command.
 struct ForeignCommandTranslation {
     private(set) var arguments: [String] = []
     private(set) var assumptions = Assumptions()
 
     private typealias Given = (flag: ForeignCommand.Flag, spelling: String, value: String?)
 
-    /// A command line as one `ForeignCommand` reads it.
+    /// A command line that has been split into words and flags, according to the flags of one
+    /// `ForeignCommand`.
     private struct Reading {
         var words: [String] = []
         var foreign: [Given] = []
-        /// Flags that the foreign command does not have, with their values. Our parser checks them.
+        /// The flags that the patronictl or repmgr command does not have, with their values. They are passed
+        /// on to `ArgumentParser`, which checks them as Matriarch flags.
         var others: [String] = []
 
         init(_ arguments: [String], flags: [ForeignCommand.Flag]) {
@@ -40,7 +42,8 @@ struct ForeignCommandTranslation {
             }
         }
 
-        /// `--format=json` and `-fjson` carry their value.
+        /// Splits a flag into its name and its attached value, as in `--format=json` and `-fjson`. The value
+        /// is nil if none is attached.
         private static func parts(of argument: String) -> (spelling: String, value: String?) {
             let isLong = argument.hasPrefix("--")
             let spelling = String(isLong ? argument.prefix { $0 != "=" } : argument.prefix(2))
@@ -49,7 +52,8 @@ struct ForeignCommandTranslation {
         }
     }
 
-    /// Nil when the command is none of the other tools'.
+    /// Translates `arguments` into a Matriarch command line. Returns nil if the arguments are not a command
+    /// of patronictl or repmgr.
     static func of(_ arguments: [String]) throws(UsageError) -> ForeignCommandTranslation? {
         let asked = arguments.first == "help" ? Array(arguments.dropFirst()) + ["--help"] : arguments
         for foreign in ForeignCommandTable.all {
@@ -58,7 +62,8 @@ struct ForeignCommandTranslation {
                 let words = name.split(separator: " ").map(String.init)
                 guard reading.words.starts(with: words) else { continue }
                 reading.words.removeFirst(words.count)
-                // One of our own commands, with a mistake that our parser has named.
+                // The user typed a Matriarch command of the same name, without any patronictl or repmgr
+                // syntax. Returning nil makes `ArgumentParser` report its own error for that command.
                 if CommandTable.entry(name) != nil, reading.words.isEmpty, reading.foreign.isEmpty {
                     return nil
                 }
@@ -108,7 +113,9 @@ struct ForeignCommandTranslation {
         }
     }
 
-    /// Patroni reads a value as YAML: quotes are no part of it, and `null` removes the setting.
+    /// Translates the settings of `patronictl edit-config` into arguments of `config set` or `config reset`.
+    /// Patroni parses each value as YAML, so enclosing quotes are removed, and the value `null` resets the
+    /// setting.
     private mutating func takeSettings(_ flags: [Given], of name: String) throws(UsageError) {
         var (set, reset): ([String], [String]) = ([], [])
         for (flag, spelling, text) in flags {

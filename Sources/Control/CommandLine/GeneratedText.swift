@@ -1,5 +1,5 @@
-/// What packages install besides the programs, made from the tables of commands and settings:
-/// `matriarch --generate NAME` prints it while the package is built.
+/// The shell completion scripts and manual pages that the packages install. They are generated from the
+/// tables of commands and settings. The package build runs `matriarch --generate NAME` to print each of them.
 public enum GeneratedText: String, CaseIterable, Sendable {
     case bash
     case zsh

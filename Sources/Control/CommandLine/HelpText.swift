@@ -1,6 +1,6 @@
-/// Help of the command line, made from the table.
+/// Generates the `--help` output of `matriarch` from `CommandTable`.
 public enum HelpText {
-    /// The commands by task, daily work first.
+    /// The commands, grouped by task for the overview. The groups for everyday tasks come first.
     static let groups: [(title: String, commands: [CommandID])] = [
         ("inspect the cluster", [.status, .alarms, .explain, .events, .checks, .doctor, .sessions]),
         ("maintenance", [.failover, .restart, .pause, .resume, .connect]),
@@ -38,7 +38,7 @@ public enum HelpText {
         ]
     }
 
-    /// What `matriarch --help` prints.
+    /// The text that `matriarch --help` prints.
     public static var overview: String {
         let width = CommandTable.all.map(\.name.count).max()
         let sections = groups.map { "\($0.title):\n" + columns($0.commands.flatMap(rows), width: width) }
@@ -57,7 +57,7 @@ public enum HelpText {
             """
     }
 
-    /// What `matriarch COMMAND --help` prints.
+    /// Returns the text that `matriarch COMMAND --help` prints for the command `entry`.
     public static func help(for entry: CommandEntry) -> String {
         let names = ([entry.name] + entry.aliases).map { "matriarch \($0)" }
         let words =
@@ -80,7 +80,8 @@ public enum HelpText {
             """
     }
 
-    /// Where to read more, for the end of an error.
+    /// Returns the last line of a usage error, which refers the user to the help of the command `entry`, or
+    /// to the general help if `entry` is nil.
     static func pointer(for entry: CommandEntry?) -> String {
         "see: matriarch \(entry.map { $0.name + " " } ?? "")--help"
     }

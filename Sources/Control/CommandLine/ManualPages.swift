@@ -1,6 +1,7 @@
 import Config
 
-/// Manual pages, in the language of man(7).
+/// Generates the manual pages matriarch(1), matriarchd(8) and matriarch.conf(5), in the roff markup of
+/// man(7).
 enum ManualPages {
     // MARK: matriarch(1)
 
@@ -130,7 +131,7 @@ enum ManualPages {
         return head + sections.joined() + seeAlso("matriarchd(8)", "matriarch(1)")
     }
 
-    // MARK: the language
+    // MARK: roff markup
 
     private static func item(_ tag: String, _ text: String) -> String {
         ".TP\n\\fB\(escaped(tag))\\fP\n\(escaped(text))\n"
@@ -150,8 +151,8 @@ enum ManualPages {
         return ".SH SEE ALSO\n" + names.joined(separator: ", ") + "\n"
     }
 
-    /// Text as it is to be read: nothing in it is a request or an escape. What stands between backquotes is
-    /// bold.
+    /// Escapes `text`, so that roff interprets no part of it as a request or an escape sequence. Text between
+    /// backquotes is set in bold.
     private static func escaped(_ text: String) -> String {
         let plain = text.replacing("\\", with: "\\e").replacing("-", with: "\\-")
         let pieces = plain.split(separator: "`", omittingEmptySubsequences: false)

@@ -1,16 +1,20 @@
 internal import Config
 
-/// The passwords that `password rotate` takes. They must survive libpq's service and password files.
+/// Reads and validates a password that a user supplies, for example to `matriarch password rotate`. A valid
+/// password can be stored in libpq's service file and password file, and read back unchanged.
 public enum PasswordText {
-    /// A line of libpq's service file may have 1023 bytes.
+    /// The maximum length of a password, in bytes. The password must fit on one line of libpq's service file,
+    /// where a line may have at most 1023 bytes.
     public static let mostBytes = 512
 
-    /// What is wrong with a file, in words that follow "the password". They never quote it.
+    /// An error that says why a password is invalid. The description completes a sentence that begins with
+    /// "the password", and never contains the password itself.
     public struct Problem: Error, Equatable, CustomStringConvertible {
         public let description: String
     }
 
-    /// The password in a file as editors save it: a byte order mark and line ends at its end are dropped.
+    /// Returns the password that a file's `content` holds, or throws if the password is invalid. A byte order
+    /// mark and trailing line breaks are removed, because text editors may add them.
     public static func read(_ content: [UInt8]) throws(Problem) -> String {
         var bytes = content.withoutByteOrderMark
         while bytes.last == UInt8(ascii: "\n") || bytes.last == UInt8(ascii: "\r") { bytes.removeLast() }
@@ -21,7 +25,8 @@ public enum PasswordText {
         return text
     }
 
-    /// Nil for a usable password.
+    /// Returns the reason why `password` is invalid, or nil if it is valid. `reader` is the name of the
+    /// program that will read the password, for use in the message.
     public static func problem(with password: String, for reader: String = "libpq") -> String? {
         let scalars = password.unicodeScalars
         guard let first = scalars.first, let last = scalars.last else {

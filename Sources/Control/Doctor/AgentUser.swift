@@ -3,10 +3,12 @@ internal import Glibc
 internal import Platform
 public import Supervision
 
-/// The user that matriarchd runs as, and whether that user can read the files that a start needs. Root can
-/// read them all, so its checks take this user's rights.
+/// Determines the operating system user that matriarchd runs as, and checks that this user can read the files
+/// that matriarchd needs to start. Root can read every file, so a process that runs as root switches to this
+/// user's permissions for the checks.
 public struct AgentUser {
-    /// For root the owner of the node's data, or else `postgres`. It is 0 where there is no such user.
+    /// The ID of the agent's user. If this process does not run as root, it is the ID of the current user.
+    /// Otherwise it is the owner of the node's data, or else the user `postgres`, or else 0.
     public let uid: UInt32
     private let configuration: Configuration
 
@@ -22,14 +24,15 @@ public struct AgentUser {
         uid = owner ?? getpwnam("postgres")?.pointee.pw_uid ?? 0
     }
 
-    /// Does something with this user's rights.
+    /// Runs `work` with the permissions of the agent's user.
     public func withRights<Value>(_ work: () throws -> Value) throws -> Value {
         guard geteuid() == 0, uid != 0 else { return try work() }
         return try (ServiceUser(uid: uid) ?? ServiceUser((uid, uid))).withRights(work)
     }
 
-    /// The files that are there and that this user can't read. Other users than root and the agent's can't
-    /// tell.
+    /// One alarm for each existing file that the agent needs but that its user cannot read. The list is empty
+    /// if this process runs neither as root nor as the agent's user, because other users cannot test those
+    /// permissions.
     public var findings: [Finding] {
         let owner = try? Files.owner(of: configuration.stateDirectory).uid
         guard geteuid() == 0 || owner == geteuid() else { return [] }
@@ -45,7 +48,7 @@ public struct AgentUser {
         }
     }
 
-    /// The files that a start reads and that are there.
+    /// The existing files that matriarchd reads when it starts, each with a label for messages.
     public var files: [(what: String, path: String)] {
         let standard = ConfigurationSources.standardPath
         let isStandard = Setting.all.contains {

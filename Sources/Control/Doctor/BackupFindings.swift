@@ -1,8 +1,10 @@
 internal import Platform
 public import Supervision
 
+/// Summarizes the state of backups and WAL archiving for `matriarch status` and `matriarch doctor`.
 extension StatusReport {
-    /// Where backups go and how old the newest is; nil while they are off.
+    /// A text that names each backup repository and the time of its latest backup. It is nil while backups
+    /// are turned off.
     public var backupSummary: String? {
         let none =
             upgrade == nil ? "there is no backup yet" : "there is no backup of this PostgreSQL version yet"
@@ -15,7 +17,8 @@ extension StatusReport {
         return places.isEmpty ? nil : places.joined(separator: ". They also ")
     }
 
-    /// How far the archive is behind; nil when that is not known.
+    /// A text that gives the RPO and the number of WAL segments that are waiting to be archived. It is nil if
+    /// the archiving lag is unknown.
     public var archiveSummary: String? {
         guard let lag = archive?.lag else { return nil }
         let queue =
@@ -26,7 +29,8 @@ extension StatusReport {
             + "; " + queue
     }
 
-    /// For `matriarch doctor`. A cluster without a repository may be backed up by other means.
+    /// The findings about backups for `matriarch doctor`. A cluster without a backup repository gets no
+    /// finding, because it may be backed up by other means.
     var backupFindings: [Finding] {
         guard let backupSummary else { return [] }
         guard repositories.contains(where: { $0.backup.record?.newest == nil }) else {

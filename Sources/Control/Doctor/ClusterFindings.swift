@@ -1,7 +1,9 @@
 public import Supervision
 
+/// Converts the cluster's status into the findings that `matriarch doctor` prints.
 extension StatusReport {
-    /// The list of problems as `matriarch doctor` shows it, and what is in order.
+    /// One finding for each problem in the status, or a finding that the cluster is healthy if there are no
+    /// problems. The state of the backups follows, unless a problem already covers backups.
     public var findings: [Finding] {
         let found = problemList.map(Finding.init)
         let well = Finding(
@@ -10,7 +12,9 @@ extension StatusReport {
             + (found.contains { $0.subject == "backup" } ? [] : backupFindings)
     }
 
-    /// Adds what the members have found on request, without what the list has already.
+    /// Returns the status's findings, combined with the results of the checks that the members have just run
+    /// for `matriarch doctor` (`examined` and `checks`). Results that duplicate a problem in the status are
+    /// left out.
     public func findings(beside examined: [Finding], checks: [MemberCheck]) -> [Finding] {
         var status = self
         let listed = problemList.unfolded
@@ -27,7 +31,7 @@ extension StatusReport {
 }
 
 extension Explanation {
-    /// What the loss of each zone would do.
+    /// One finding for each zone, which says what would happen if all members in that zone were lost.
     public var zoneFindings: [Finding] {
         (zoneLosses ?? []).map { loss in
             let text = "if zone \(loss.zone) is lost, \(loss.text)"

@@ -3,8 +3,10 @@ internal import Glibc
 internal import Platform
 public import Supervision
 
-/// What of a machine matters to Postgres and its agent, as the kernel tells it; nil where it does not.
+/// The properties of this machine that affect Postgres and the agent, such as free disk space and kernel
+/// settings. `matriarch doctor` checks them. A property is nil if the operating system does not report it.
 public struct MachineFacts: Hashable, Sendable {
+    /// The free space on the file system that holds one of the node's directories.
     public struct Disk: Hashable, Sendable {
         public var setting: String
         public var path: String
@@ -12,22 +14,24 @@ public struct MachineFacts: Hashable, Sendable {
     }
 
     public var disks: [Disk] = []
-    /// Whether something keeps the clock right. Left out by `init(of:)`: an agent that may not set the clock
-    /// may not ask either.
+    /// Whether a service such as NTP keeps the system clock synchronized. `init(of:)` leaves this nil,
+    /// because the system call that reports it can also set the clock, and the agent is not permitted to make
+    /// that call.
     public var isClockKept: Bool?
     public var clockSource: String?
     public var overcommit: Int?
     public var sharedMemoryBytes: UInt64?
-    /// The running postmaster's limit of open files.
+    /// The maximum number of files that the running postmaster may open, or nil if Postgres is not running.
     public var openFiles: Int?
     public var memoryLimitBytes: UInt64?
-    /// The user who owns the data directory.
+    /// The ID of the user who owns the data directory.
     public var owner: UInt32?
     public var removesIPC: Bool?
 
     public init() {}
 
-    /// Reads it. May wait for a disk: never on the control thread.
+    /// Reads the properties of this machine. This may block on disk I/O, so the agent must never call it on
+    /// the thread of its main event loop (the control thread).
     public init(of configuration: Configuration) {
         var places = [
             ("data_directory", configuration.dataDirectory),
@@ -43,7 +47,8 @@ public struct MachineFacts: Hashable, Sendable {
         overcommit = Self.line("/proc/sys/vm/overcommit_memory").flatMap { Int($0) }
         sharedMemoryBytes = try? Files.freeBytes(at: "/dev/shm")
         owner = (try? Files.owner(of: configuration.dataDirectory))?.uid
-        // A drop-in may say otherwise: then this is one warning too many, and no more.
+        // Only the main logind.conf is read. If a drop-in file sets RemoveIPC=no, the only consequence is a
+        // false alarm.
         removesIPC = Self.text("/etc/systemd/logind.conf").map { !$0.contains("\nRemoveIPC=no") }
         readPostmaster(configuration.dataDirectory)
     }
@@ -57,7 +62,7 @@ public struct MachineFacts: Hashable, Sendable {
         memoryLimitBytes = Self.line("/sys/fs/cgroup\(group.dropFirst(3))/memory.max").flatMap { UInt64($0) }
     }
 
-    /// The file system that something lies on; nil when it can't be looked at.
+    /// Returns the device ID of the file system that contains `path`, or nil if `stat` fails.
     private static func device(_ path: String) -> dev_t? {
         var status = stat()
         return stat(path, &status) == 0 ? status.st_dev : nil
@@ -77,7 +82,7 @@ extension MachineFacts {
     private static let littleMemory: UInt64 = 512 << 20
     private static let firstOrdinaryUser: UInt32 = 1000
 
-    /// What is wrong with it, or that nothing is.
+    /// The problems found with this machine, or a single finding that says there are none.
     public var findings: [Finding] {
         let found = disks.compactMap(Self.scarcity) + clock + memory + limits
         return found.isEmpty

@@ -2,13 +2,14 @@ public import Config
 import Glibc
 import Platform
 
-/// Why a program of ours could not listen on a port of the settings.
+/// The reason why a Matriarch program or Postgres cannot listen on one of the configured ports.
 public struct PortObstacle: Sendable {
-    /// Whether another process listens there; otherwise the address is wrong.
+    /// Whether another process already listens on the port. If not, the configured address or port is
+    /// unusable.
     public let isInUse: Bool
-    /// Which setting, which address, and the reason.
+    /// The full message, which gives the setting, its value, the address and the system's error.
     public let text: String
-    /// The address and the reason.
+    /// A shorter message, which gives only the address and the system's error.
     public let cause: String
     public let remedy: String
 
@@ -24,7 +25,8 @@ public struct PortObstacle: Sendable {
 }
 
 extension Configuration {
-    /// Listens there for a moment; nil when nothing is in the way.
+    /// Tests `port` by briefly listening on it. Returns the reason why that failed, or nil if the port is
+    /// available. `setting` is the name of the port's setting, for use in the message.
     public func obstacle(to setting: String, _ port: Int) -> PortObstacle? {
         for address in SocketAddress.listening(on: listenAddress, port: UInt16(clamping: port)) {
             do { close(try Sockets.listen(on: address)) } catch {
@@ -34,8 +36,9 @@ extension Configuration {
         return nil
     }
 
-    /// The ports that others listen on for the agent. Left out are those of a Postgres and a proxy that run
-    /// already: both outlive the agent that started them.
+    /// The ports that must be free so that Postgres and the proxy can start. The ports of a Postgres or a
+    /// proxy that is already running are left out, because both keep running after the agent that started
+    /// them has exited.
     public var portsToTake: [(setting: String, port: Int)] {
         var ports: [(setting: String, port: Int)] = []
         if !Sockets.answers("\(runtimeDirectory)/.s.PGSQL.\(postgresPort)") {

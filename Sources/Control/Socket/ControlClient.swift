@@ -1,16 +1,18 @@
 internal import Glibc
 internal import Platform
 
-/// Asks the local agent, for the command line: waits, with limits.
+/// The client with which the `matriarch` program sends a request to the local agent's control socket. A call
+/// blocks until the reply is complete or a timeout expires.
 public struct ControlClient {
+    /// The reason why a request got no complete reply from the agent.
     public enum Failure: Error, Equatable, CustomStringConvertible {
-        /// Nobody listens.
+        /// No agent listens on the socket, or the request could not be sent.
         case unreachable(String)
-        /// This user may not come near the socket.
+        /// The current user has no permission to access the socket.
         case forbidden(String)
-        /// The agent said nothing for too long.
+        /// The agent sent nothing before the timeout expired.
         case silent(path: String, seconds: Int64)
-        /// The connection ended or made no sense before the exit came.
+        /// The connection was closed, or an invalid message arrived, before the agent sent its exit code.
         case broken(String)
 
         public var description: String {
@@ -35,12 +37,13 @@ public struct ControlClient {
 
     public init(socketPath: String) { path = socketPath }
 
-    /// Sends a request and hands over the answer piece by piece.
+    /// Sends `request` to the agent, and passes each part of the reply to `receive` as it arrives.
     ///
     /// - Parameters:
-    ///   - silence: how long the agent may say nothing; nil waits for ever (`--follow`).
-    ///   - receive: lines and data as they come.
-    /// - Returns: the agent's exit code and its reason.
+    ///   - silence: The longest time to wait for more data from the agent. Nil means no timeout, as needed
+    ///     for `--follow`.
+    ///   - receive: A function that is called for each line of text and each JSON value.
+    /// - Returns: The exit code that the agent sent, and the reason for a failure.
     public func run(
         _ request: ControlRequest, silence: Duration? = .seconds(30), receive: (ControlAnswer) -> Void
     ) throws(Failure) -> (code: Int32, reason: String?) {
@@ -84,7 +87,7 @@ public struct ControlClient {
         guard let bytes = try? ControlFrame.encode(request) else {
             throw .broken("internal error: the request could not be encoded")
         }
-        // It fits the socket's buffer whole, or something is wrong with it.
+        // A valid request fits into the socket's buffer, so a partial write is treated as an error.
         guard (try? Sockets.write(fd, bytes)) == .bytes(bytes.count) else {
             throw .unreachable("\(path): the request could not be sent to the agent")
         }

@@ -1,11 +1,13 @@
 internal import FoundationEssentials
 internal import Platform
 
-/// What a client asks of the agent: a command of the table with its flags.
+/// A request on the agent's control socket: the name of a command from `CommandTable`, and the command's
+/// arguments.
 public struct ControlRequest: Codable, Equatable, Sendable {
     public var command: String
     public var arguments: [String: String]
-    /// Another agent passed it on; never passed on again.
+    /// A field of the wire format that is meant to mark a request that another agent has forwarded. The
+    /// `matriarch` program always sends false, and the agent ignores the value.
     public var forwarded: Bool
 
     public init(command: String, arguments: [String: String] = [:], forwarded: Bool = false) {
@@ -15,23 +17,25 @@ public struct ControlRequest: Codable, Equatable, Sendable {
     }
 }
 
-/// One piece of the agent's answer. The last one is always `exit`.
+/// One message of the agent's reply to a request. The last message of a reply is always `exit`.
 public enum ControlAnswer: Equatable, Sendable {
-    /// A line for people.
+    /// A line of human-readable text.
     case line(String)
-    /// A JSON value, as its text.
+    /// A JSON value, as UTF-8 text.
     case data([UInt8])
     case exit(code: Int32, reason: String?)
 }
 
-/// How requests and answers travel: four bytes of length in network order, then a JSON object.
+/// The wire format of the control socket. Each request or reply message is one frame: a four-byte length in
+/// network byte order, followed by a JSON object. Here is a request with its reply:
 ///
 ///     → {"command":"failover","arguments":{"to":"pg2"},"forwarded":false}
 ///     ← {"line":"NOTICE: promoting standby to primary"}
 ///     ← {"data":{"cluster":"main"}}
 ///     ← {"exit":0,"reason":null}
 enum ControlFrame {
-    /// Access rules travel as JSON within JSON, where one byte may take four.
+    /// The maximum size of a request, in bytes. The limit must leave room for a whole pg_hba.conf. That file
+    /// is sent as JSON nested in a JSON string, where escaping can turn one byte into four.
     static let requestLimit = 256 * 1024
     static let answerLimit = 4 * 1024 * 1024
     private static let dataStart = Array(#"{"data":"#.utf8)
@@ -44,13 +48,15 @@ enum ControlFrame {
         let reason: String?
     }
 
+    /// The result of trying to remove one frame from a receive buffer.
     enum Taken: Equatable {
         case incomplete
         case frame([UInt8])
         case tooLong(Int)
     }
 
-    /// Takes the first whole frame off `buffer`.
+    /// Removes the first complete frame from `buffer` and returns its body. The buffer is left unchanged if
+    /// the frame is incomplete or longer than `limit` bytes.
     static func take(from buffer: inout [UInt8], limit: Int) -> Taken {
         guard buffer.count >= 4 else { return .incomplete }
         let length = Int(bigEndianBytes: buffer[..<4])
@@ -76,8 +82,9 @@ enum ControlFrame {
 
     // MARK: Answers
 
-    /// The `data` object is put together and taken apart by its first bytes, so that the value in it stays
-    /// the text that it was (order of keys, digits of numbers).
+    /// Encodes one message of a reply as a frame. A `data` message is built by concatenating bytes, and is
+    /// later recognized by its prefix, without a JSON parser. The enclosed value thus keeps its exact text,
+    /// including the order of keys and the digits of numbers.
     static func encode(_ answer: ControlAnswer) -> [UInt8] {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.withoutEscapingSlashes]
@@ -88,7 +95,7 @@ enum ControlFrame {
         case .exit(let code, let reason):
             body = (try? encoder.encode(Exit(exit: code, reason: reason))).map(Array.init)
         }
-        // Strings and whole numbers always make JSON.
+        // Encoding cannot fail, because these messages contain only strings and integers.
         guard let body else {
             fatalError("internal error: a reply to a command could not be encoded as JSON")
         }

@@ -1,55 +1,63 @@
 internal import Glibc
 public import Platform
 
-/// Names one request while it is answered.
+/// Identifies one request on the agent's control socket for as long as the request is being answered.
 public struct ControlRequestID: Hashable, Sendable {
     let number: UInt64
 }
 
-/// The client's credentials, as the kernel reports them.
+/// The identity of a process that has connected to the control socket, as the kernel reports it.
 public struct ControlCredentials: Hashable, Sendable {
     public let uid: UInt32
     public let pid: Int32
-    /// Root, or the agent's own user; others may only look.
+    /// Whether the client may run every command, which is true for root and the agent's own user. Other users
+    /// may run only read-only commands.
     public let mayDoAll: Bool
 }
 
-/// Answers requests, on the loop's thread.
+/// Executes the requests that a `ControlServer` receives. The methods are called on the event loop's thread.
 public protocol ControlServerDelegate: AnyObject {
-    /// A permitted command of the table, with flags that it knows. MUST be answered by `finish` at some
-    /// time, unless the client leaves first.
+    /// Handles a request. The server has already checked that the command exists, that its flags are valid,
+    /// and that the client may run it. The delegate MUST eventually call `ControlServer.finish` for the
+    /// request, unless the client disconnects first.
     func control(
         _ id: ControlRequestID, asks entry: CommandEntry, arguments: Arguments, by: ControlCredentials)
-    /// The client of an unfinished request is gone; nothing sent to it counts any more.
+    /// Reports that the client of an unfinished request has disconnected. Anything that is sent for this
+    /// request afterwards is discarded.
     func controlClientLeft(_ id: ControlRequestID)
 }
 
-/// The agent's control socket: one request per connection, answered by a stream of lines and values and one
-/// exit.
+/// The server for the agent's control socket, to which the `matriarch` program connects. Each connection
+/// carries one request. The reply is a stream of text lines and JSON values, followed by one exit code.
 ///
-/// Root and the agent's own user may do all, others only what the table calls read-only. All methods MUST be
-/// called on the loop's thread.
+/// Root and the agent's own user may run every command. Other users may run only the commands that
+/// `CommandTable` marks as read-only. All methods MUST be called on the event loop's thread.
 public final class ControlServer {
-    /// Connections at a time; more are closed at once.
+    /// The maximum number of simultaneous connections. Any further client gets an error and is disconnected
+    /// immediately.
     public static let clientLimit = 32
-    /// Unread answers of one client; a client that does not read is cut off.
+    /// The maximum number of reply bytes that are buffered for one client. A client that falls further behind
+    /// in reading is disconnected.
     public static let backlogLimit = 8 * 1024 * 1024
     private static let requestTime = Duration.seconds(5)
     private static let flushTimeout = Duration.seconds(5)
     private static let chunkBytes = 64 * 1024
 
+    /// The state of one connection to the control socket.
     private final class Client {
         let fd: Int32
         let credentials: ControlCredentials
         var input: [UInt8] = []
         var output: [UInt8] = []
-        /// How much of `output` is sent.
+        /// The number of bytes of `output` that have been written to the socket.
         var sent = 0
-        /// Set once the request is with the delegate.
+        /// Whether the client's request has been passed to the delegate.
         var isAsked = false
-        /// The exit is in `output`; closed when that is sent.
+        /// Whether the exit code has been appended to `output`. The connection is then closed as soon as all
+        /// of `output` has been sent.
         var isFinished = false
-        /// The client sends no more; it may still read.
+        /// Whether the client has shut down its sending side of the connection. The client may still read the
+        /// reply.
         var hasClosedInput = false
         var timer: TimerID?
 
@@ -67,12 +75,14 @@ public final class ControlServer {
     private var clients: [ControlRequestID: Client] = [:]
     private var nextNumber: UInt64 = 1
 
-    /// The control socket in a runtime directory.
+    /// Returns the path of the control socket in the agent's runtime directory.
     public static func socketPath(_ runtimeDirectory: String) -> String { runtimeDirectory + "/control.sock" }
 
-    /// Listens, in place of a stale socket: the caller holds the lock of the runtime directory.
+    /// Starts to listen on `path`, and replaces any stale socket file at that path. The caller must hold the
+    /// lock of the runtime directory, so that the socket cannot belong to another running agent.
     ///
-    /// - Parameter owner: the user who may do all, besides root; our own unless a test says otherwise.
+    /// - Parameter owner: The ID of the user who, in addition to root, may run every command. Only tests pass
+    ///   a value; the default is the user of this process.
     public init(
         path: String, loop: EventLoop, owner: UInt32? = nil, delegate: any ControlServerDelegate
     ) throws(SystemError) {
@@ -80,7 +90,8 @@ public final class ControlServer {
         self.loop = loop
         self.owner = owner ?? getuid()
         self.delegate = delegate
-        // Everybody may connect: who may do what is decided by the credentials.
+        // Every user may connect to the socket. Permissions are checked for each request, using the client's
+        // credentials.
         let listener = try Sockets.listen(on: .unix(path), mode: 0o666)
         self.listener = listener
         try closingOnFailure(listener) { () throws(SystemError) in
@@ -97,15 +108,15 @@ public final class ControlServer {
 
     // MARK: Answering
 
-    /// Sends a line for people.
+    /// Sends a line of human-readable text to the client of the request `id`.
     public func send(_ id: ControlRequestID, line: String) { put(.line(line), to: id) }
 
-    /// Sends a JSON value, given as its text without a newline.
+    /// Sends a JSON value to the client of the request `id`. `json` is the value's text, without a newline.
     public func send(_ id: ControlRequestID, data json: [UInt8]) { put(.data(json), to: id) }
 
-    /// Ends the answer.
+    /// Ends the reply to the request `id` by sending the exit code, and then closes the connection.
     ///
-    /// - Parameter reason: for stderr, when the code is not `done`.
+    /// - Parameter reason: The error message that the client prints on stderr if `code` is not `done`.
     public func finish(_ id: ControlRequestID, _ code: ExitCode, reason: String? = nil) {
         guard let client = clients[id], !client.isFinished else { return }
         put(.exit(code: code.rawValue, reason: reason), to: id)
@@ -200,8 +211,11 @@ public final class ControlServer {
             client.hasClosedInput = true
             wait(client)
         case .closed, nil: leave(id)
-        case .bytes where client.isAsked: return  // One request is all; more is not read into memory.
-        // An agent that stood still must not carry out a command that has reported a timeout.
+        // A connection carries only one request, so any further bytes are discarded and not buffered.
+        case .bytes where client.isAsked: return
+        // The client has disconnected before its request was read, for example because it timed out while the
+        // agent was frozen. The agent must not execute a command that has already reported a timeout to its
+        // user.
         case .bytes where ready.contains(.hangup): leave(id)
         case .bytes(let count):
             client.input += chunk[..<count]
@@ -256,7 +270,8 @@ public final class ControlServer {
         delegate.control(id, asks: entry, arguments: arguments, by: client.credentials)
     }
 
-    /// The client went away.
+    /// Closes the connection of a client that has disconnected or stopped reading, and notifies the delegate
+    /// if the client's request was still unfinished.
     private func leave(_ id: ControlRequestID) {
         let wasOpen = clients[id].map { $0.isAsked && !$0.isFinished } ?? false
         drop(id)

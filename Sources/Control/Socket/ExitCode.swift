@@ -1,12 +1,13 @@
-/// How a command ended, as scripts see it. The numbers are part of the manual.
+/// The exit codes of the `matriarch` program. The numbers are documented in the manual, and scripts rely on
+/// them.
 public enum ExitCode: Int32, CaseIterable, Sendable {
     case done = 0
-    /// Refused or failed; the reason is on stderr.
+    /// The command was refused or has failed. The reason is printed on stderr.
     case refused = 1
     case usage = 64
-    /// The local agent does not answer.
+    /// The agent on this node cannot be reached.
     case unreachable = 69
-    /// No quorum, or not finished in time; may be tried again.
+    /// The cluster has no quorum, or the command did not finish in time. The user may retry the command.
     case tryAgain = 75
     case notPermitted = 77
     case configuration = 78

@@ -1,6 +1,7 @@
 internal import FoundationEssentials
 
-/// The JSON of commands and of the agents' questions: as the HTTP endpoints write it, with sorted keys.
+/// Encodes and decodes the JSON that is used for commands and for queries between agents. The encoder sorts
+/// the keys, as the agent's HTTP endpoints do.
 public enum JSON {
     public static func bytes(of value: some Encodable) throws -> [UInt8] {
         let encoder = JSONEncoder()
@@ -12,7 +13,8 @@ public enum JSON {
         String(decoding: try bytes(of: value), as: UTF8.self)
     }
 
-    /// Nil for what can't be read as that type, which another release may have written.
+    /// Decodes `bytes` as a value of `type`. Returns nil if decoding fails, for example because a different
+    /// release of Matriarch wrote the JSON.
     public static func read<Value: Decodable>(
         _ type: Value.Type = Value.self, from bytes: some Sequence<UInt8>
     )

@@ -1,10 +1,12 @@
 internal import Config
 
-/// Patroni's two configurations: the local one of a member, and the dynamic one of the cluster.
+/// Loads Patroni's two configurations: the local configuration of one member (patroni.yml), and the
+/// cluster-wide dynamic configuration.
 struct PatroniFiles {
     private(set) var local: [String: YAML] = [:]
     private(set) var dynamic: [String: YAML] = [:]
-    /// What stands before the keys of the dynamic configuration in remarks.
+    /// The prefix with which the import's remarks print a key of the dynamic configuration. The prefix is
+    /// `bootstrap.dcs.` if that section was used as the dynamic configuration.
     private(set) var dynamicPrefix = "dynamic."
     private(set) var sources: [String] = []
     private(set) var warnings: [String] = []
@@ -13,9 +15,13 @@ struct PatroniFiles {
     private static let localKeys = ["scope", "name", "restapi", "bootstrap", "tags", "etcd", "etcd3"]
     private static let dynamicKeys = ["ttl", "loop_wait", "retry_timeout", "postgresql", "synchronous_mode"]
 
+    /// Loads the local and the dynamic configuration.
+    ///
     /// - Parameters:
-    ///   - path: a file or a directory, as Patroni takes it, or the output of `patronictl show-config`.
-    ///   - given: that output, beside a local configuration.
+    ///   - path: Patroni's configuration file or directory, or a file with the output of `patronictl
+    ///     show-config`.
+    ///   - given: The path of a file with the output of `patronictl show-config`, for use when `path` is a
+    ///     local configuration. If it is nil, the dynamic configuration is looked up in the data directory.
     init(_ path: String, dynamic given: String?, _ files: ConfigurationFiles) throws(ImportError) {
         self.files = files
         let first = try load(path)
@@ -47,7 +53,8 @@ struct PatroniFiles {
             && (dynamicKeys + ["maximum_lag_on_failover"]).contains { entries[$0] != nil }
     }
 
-    /// Patroni keeps a copy of the dynamic configuration in the data directory.
+    /// Loads the copy of the dynamic configuration that Patroni keeps in the data directory `data`. If that
+    /// fails, the function uses the `bootstrap.dcs` section instead and adds a warning.
     private mutating func findDynamic(in data: String?) {
         var reason = "postgresql.data_dir is not an absolute path"
         if let data, data.hasPrefix("/") {
@@ -91,11 +98,12 @@ struct PatroniFiles {
     }
 }
 
-/// The keys of a configuration that have not been dealt with yet.
+/// The keys of a Patroni configuration that the import has not processed yet.
 struct PatroniKeys {
     private(set) var rest: [String: YAML]
 
-    /// Removes the value at a path such as `postgresql.listen`. A null counts as absent.
+    /// Removes and returns the value at a dotted path such as `postgresql.listen`. Returns nil if the value
+    /// is missing or is a YAML null.
     mutating func take(_ path: String) -> YAML? {
         let parts = path.split(separator: ".", maxSplits: 1).map(String.init)
         guard parts.count > 1 else {
@@ -108,7 +116,8 @@ struct PatroniKeys {
         return value
     }
 
-    /// The paths of what is left. Below the sections that Patroni has, only the topmost unknown key is named.
+    /// Returns the dotted paths of the remaining keys. The function descends only into Patroni's known
+    /// sections, such as `postgresql`. An unknown key is listed without the keys that are nested in it.
     func paths(below prefix: String = "") -> [String] {
         let sections = ["postgresql", "restapi", "bootstrap", "authentication"]
         return rest.sorted { $0.key < $1.key }.flatMap { key, value -> [String] in

@@ -1,6 +1,7 @@
 internal import Config
 
-/// Takes each key out of Patroni's configurations as it deals with it. What is left is named as unknown.
+/// Converts Patroni's configuration into Matriarch settings. Each key is removed from `local` or `dynamic`
+/// when it is processed, and the keys that remain at the end are reported as unknown.
 struct PatroniImport {
     private var result = Translation()
     private var local: PatroniKeys
@@ -53,7 +54,8 @@ struct PatroniImport {
         }
     }
 
-    /// The text of a local key. A list or a mapping in its place gets a remark.
+    /// Removes `key` from Patroni's local configuration and returns its text, or nil if the value is missing
+    /// or empty. If the value is a list or a mapping, the function adds a remark and returns nil.
     private mutating func text(_ key: String) -> String? {
         guard let value = local.take(key) else { return nil }
         if value.text == nil {
@@ -133,7 +135,8 @@ struct PatroniImport {
             checks: checks.map { ($0.port ?? "8008", "the port of restapi.listen") })
     }
 
-    /// Old files have the roles right below `postgresql`.
+    /// Imports the names of the superuser and the replication role. Current Patroni files define these roles
+    /// under `postgresql.authentication`, and old files define them directly under `postgresql`.
     private mutating func roles() {
         for base in ["postgresql.authentication.", "postgresql."] {
             let (superuser, replication) = (base + "superuser", base + "replication")
@@ -166,7 +169,9 @@ struct PatroniImport {
         for (key, value) in theirs.sorted(by: { $0.key < $1.key }) {
             let path = "tags." + KeyMapping.shown(key)
             if key == "failover_priority", let priority = value.integer {
-                // In Patroni, nofailover goes before the priority.
+                // In Patroni, an explicit `nofailover` tag overrides `failover_priority`. With `nofailover:
+                // false`, the member therefore needs a priority of at least 1 to remain eligible for
+                // promotion.
                 result.setPriority(mayFailOver == true ? max(priority, 1) : priority, of: path, in: &tags)
             } else if key == "sync_priority", value.integer == 0 {
                 if !tags.contains("nosync") { tags.append("nosync") }
@@ -199,7 +204,9 @@ struct PatroniImport {
         return "\(key)=\(text)"
     }
 
-    /// The machines of the DCS are taken for members only if this member is one of them.
+    /// Guesses the addresses of the other members for the setting `peers`. The hosts of the DCS (such as
+    /// etcd) are assumed to be the cluster's members only if this node is one of those hosts, or if the DCS
+    /// is Patroni's built-in Raft.
     private mutating func peers(secretFile: String?) {
         var found: [(hosts: [String], origin: String)] = []
         for store in PatroniMappings.stores {
@@ -285,7 +292,8 @@ struct PatroniImport {
         }
     }
 
-    /// Each way to create a database or a standby has a section of its own name.
+    /// Adds remarks for Patroni's custom methods of bootstrapping a cluster and of creating a replica. Each
+    /// method is configured in a section that is named after the method, so those sections are covered too.
     private mutating func methods() {
         let method = local.take("bootstrap.method")
         if method != nil {

@@ -1,4 +1,5 @@
-/// The keys of Patroni that turn into no setting of ours.
+/// The Patroni configuration keys that are not converted to a Matriarch setting, with the remark that
+/// `matriarch import` prints for each.
 enum PatroniMappings {
     static let stores = ["etcd", "etcd3", "consul", "zookeeper", "exhibitor", "kubernetes", "raft"]
 
@@ -84,7 +85,7 @@ enum PatroniMappings {
                 + "or create a new Matriarch standby cluster with the setting standby_source."),
     ]
 
-    /// Keys that both configurations may have.
+    /// The keys that may appear in both Patroni's local and its dynamic configuration.
     static let common = [
         KeyMapping(
             .adopted, "postgresql.pg_hba postgresql.pg_ident",

@@ -1,10 +1,11 @@
 internal import Config
 
-/// Reads a file in the syntax that repmgr 5 shares with postgresql.conf, and the files that it includes.
+/// Reads a configuration file and all files that it includes. The syntax is that of postgresql.conf, which
+/// repmgr 5 uses too.
 struct ConfFile {
     private static let mostFiles = 200
 
-    /// The last value of each key.
+    /// The value of each key. If a key is set more than once, the last value is used.
     private(set) var values: [String: String] = [:]
     private(set) var paths: [String] = []
     private let files: ConfigurationFiles

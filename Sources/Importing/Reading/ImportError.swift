@@ -1,4 +1,5 @@
-/// Why a file can't be imported. It never quotes the file, whose lines may hold passwords.
+/// An error that says why a configuration file cannot be imported. The message never quotes the file's
+/// content, because the file may contain passwords.
 public struct ImportError: Error, CustomStringConvertible {
     public let description: String
 
@@ -9,7 +10,8 @@ public struct ImportError: Error, CustomStringConvertible {
 }
 
 extension Unicode.Scalar {
-    /// What ends a line, what a terminal acts on, and what stands for bytes that were no text.
+    /// Whether the character is unsafe to print. This is true for line separators, for control and format
+    /// characters, and for U+FFFD, which replaces bytes that were not valid text.
     var isUnprintable: Bool {
         [.control, .lineSeparator, .paragraphSeparator, .format].contains(properties.generalCategory)
             || self == "\u{FFFD}"
@@ -17,7 +19,8 @@ extension Unicode.Scalar {
 }
 
 extension StringProtocol {
-    /// The text on one line, with `\u{A}` and the like for what can't be shown.
+    /// The text as a single printable line. Each unprintable character is replaced by an escape sequence such
+    /// as `\u{A}`.
     var printable: String {
         unicodeScalars.map {
             $0.isUnprintable ? "\\u{\(String($0.value, radix: 16, uppercase: true))}" : String($0)

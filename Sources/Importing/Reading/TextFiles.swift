@@ -1,9 +1,10 @@
 internal import Config
 
-/// Files as editors save them. Bytes that are no text become U+FFFD, which does no harm in a comment and
-/// which no setting of ours accepts.
+/// Reads text files in the encodings that editors commonly use: UTF-8, and UTF-16 with a byte order mark.
+/// Invalid bytes are decoded as U+FFFD. That character is harmless in a comment, and the import rejects any
+/// setting whose value contains it.
 extension ConfigurationFiles {
-    /// - Returns: nil when there is no such file.
+    /// Returns the text of the file at `path`, or nil if the file does not exist.
     func textIfThere(_ path: String) throws(ImportError) -> String? {
         switch bytes(path) {
         case .failure(.missing): return nil
@@ -14,7 +15,7 @@ extension ConfigurationFiles {
                 throw ImportError(
                     path, "this is not a text file, because it contains NUL bytes: save it as UTF-8")
             }
-            // Old editors of the Mac end lines with a carriage return alone.
+            // Old Mac editors end each line with only a carriage return.
             return text.utf8.contains(UInt8(ascii: "\n")) ? text : text.replacing("\r", with: "\n")
         }
     }

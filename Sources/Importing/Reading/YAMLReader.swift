@@ -1,13 +1,16 @@
 internal import CYAML
 internal import Consensus
 
-/// Builds one document from libyaml's events (docs/decisions/0014-libyaml.md).
+/// Parses one YAML document into a `YAML` value, using the event parser of libyaml
+/// (docs/decisions/0014-libyaml.md).
 final class YAMLReader {
     static let mostDepth = 32
-    /// What an alias stands for counts each time, in values and in bytes.
+    /// The maximum number of values in a document. An alias counts with the full size of its anchored value
+    /// every time it is used, both for this limit and for `mostBytes`.
     static let mostValues = 100_000
     static let mostBytes = 8 << 20
 
+    /// A copy of the fields of one libyaml parser event.
     private struct Event {
         let type: yaml_event_type_t
         let mark: yaml_mark_t
@@ -17,7 +20,8 @@ final class YAMLReader {
         var isPlain = false
     }
 
-    /// A value, and what it adds to the limits.
+    /// A value that has a YAML anchor, with the value's size and nesting depth. Each alias of the value
+    /// counts that size and depth against the reader's limits.
     private struct Anchored {
         let value: YAML
         let values: Int
@@ -32,7 +36,8 @@ final class YAMLReader {
     private var values = 0
     private var bytes = 0
     private var deepest = 0
-    /// The lines whose key replaces an earlier one of its mapping.
+    /// The numbers of the lines that repeat a key of the same mapping, and so replace the key's earlier
+    /// value.
     private(set) var repeatedKeys: [Int] = []
 
     init(_ text: String, path: String) {
@@ -116,7 +121,8 @@ final class YAMLReader {
         return .sequence(items)
     }
 
-    /// Of equal keys the last one counts. A mapping's own keys go before those that `<<` merges into it.
+    /// Parses a mapping. If a key is repeated, its last value is used. The mapping's own keys take precedence
+    /// over the keys that the merge key `<<` adds.
     private func mapping(depth: Int) throws(ImportError) -> YAML {
         var (own, merged): ([String: YAML], [String: YAML]) = ([:], [:])
         while case let event = try next(), event.type != YAML_MAPPING_END_EVENT {
@@ -179,7 +185,8 @@ final class YAMLReader {
         return event
     }
 
-    /// libyaml's messages are fixed texts.
+    /// The error that libyaml has reported, with its position in the file. libyaml's messages are fixed
+    /// strings, so they cannot reveal a password from the file.
     private var syntaxError: ImportError {
         let state = parser.pointee
         var problem = "this is not YAML: " + (state.problem.map { String(cString: $0) } ?? "out of memory")

@@ -1,6 +1,7 @@
 internal import Config
 
-/// Takes each key out of a repmgr.conf as it deals with it. What is left is named as unknown.
+/// Converts a repmgr.conf into Matriarch settings. Each key is removed from `rest` when it is processed, and
+/// the keys that remain at the end are reported as unknown.
 struct RepmgrImport {
     private var result = Translation()
     private var rest: [String: String]
@@ -54,7 +55,8 @@ struct RepmgrImport {
         return result
     }
 
-    /// An empty value is repmgr's way to leave a key unset.
+    /// Removes `key` from the unprocessed keys and returns its value. Returns nil if the value is missing or
+    /// empty, because repmgr treats an empty value as unset.
     private mutating func take(_ key: String) -> String? {
         rest.removeValue(forKey: key).flatMap { $0.isEmpty ? nil : $0 }
     }
@@ -82,7 +84,8 @@ struct RepmgrImport {
     }
 
     private mutating func failover() {
-        // Members that name no priority must keep their rank among those that do.
+        // A member without a `priority` gets repmgr's default of 100 explicitly, so that it keeps its rank
+        // relative to the members that set a priority.
         let given = take("priority")
         if let priority = Int(given ?? "100") {
             var tags: [String] = []
@@ -113,7 +116,9 @@ struct RepmgrImport {
         }
     }
 
-    /// repmgr leaves synchronous replication to postgresql.conf, and promotes a standby with any lag.
+    /// Derives `synchronous_mode` from Postgres' `synchronous_standby_names`. repmgr.conf has nothing to
+    /// import for this, because repmgr leaves synchronous replication to postgresql.conf, and promotes a
+    /// standby regardless of its lag.
     private mutating func durability() {
         switch facts.namesSynchronousStandbys {
         case true?: result.setStrictMode(from: "synchronous_standby_names")

@@ -1,4 +1,5 @@
-/// The keys of repmgr that turn into no setting of ours.
+/// The repmgr configuration keys that are not converted to a Matriarch setting, with the remark that
+/// `matriarch import` prints for each.
 enum RepmgrMappings {
     static let all = [
         KeyMapping(

@@ -2,12 +2,12 @@ import Backup
 import Control
 import Platform
 
-/// `matriarch backup create` and `matriarch backup list`.
+/// Implements `matriarch backup create` and `matriarch backup list`.
 struct BackupCommand: Subcommand {
     let conversation: Conversation
 
     func list() -> ExitCode {
-        // Longer than the agent lets a reading of the repository take.
+        // This timeout is longer than the agent's own timeout for reading the backup repository.
         conversation.show(CatalogReports.self, silence: .seconds(3600)) {
             let views = [$0.first, $0.second].compactMap(\.self).map {
                 BackupListView(report: $0, now: WallClock.now().seconds)

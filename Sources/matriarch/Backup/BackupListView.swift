@@ -3,7 +3,7 @@ import Platform
 import Postgres
 import Supervision
 
-/// What `matriarch backup list` prints.
+/// Formats the output of `matriarch backup list` for one backup repository.
 struct BackupListView {
     let report: CatalogReport
     let now: Int64

@@ -2,18 +2,20 @@ import Backup
 import Platform
 import Postgres
 
-/// What `matriarch backup create` prints while it waits.
+/// Formats the progress messages that `matriarch backup create` prints while it waits for the backup.
 struct BackupStory {
-    /// On a terminal the percentage is rewritten in place; elsewhere each tenth has a line.
+    /// Whether the output goes to a terminal. On a terminal, the percentage is updated in place. Otherwise a
+    /// new line is printed for every 10 percent.
     let isTerminal: Bool
     private var last: BackupProgress?
     private var copyingSince: (time: Int64, percent: Int)?
 
     init(isTerminal: Bool) { self.isTerminal = isTerminal }
 
-    /// What to print for the news, which is often nothing.
+    /// Returns the text to print for a new progress report. The text is empty if nothing visible has changed
+    /// since the previous report.
     ///
-    /// - Parameter now: in seconds.
+    /// - Parameter now: The current time in seconds, which is used to estimate the remaining time.
     mutating func text(for progress: BackupProgress, at now: Int64) -> String {
         let (before, step) = (last, isTerminal ? 1 : 10)
         last = progress

@@ -5,12 +5,15 @@ import Platform
 import Postgres
 import Supervision
 
-/// Reads `CommandTable.repositoryFlags`, and the files that they name with the operator's rights.
+/// Parses the flags that describe a backup repository (`CommandTable.repositoryFlags`). The files that those
+/// flags name are read by this process, with the permissions of the user who runs the command.
 struct RepositoryArguments {
-    /// It never quotes a file's content.
+    /// An error in a flag's value, or in a file that a flag names. The message never quotes a file's content,
+    /// which may be secret.
     struct Problem: Error, CustomStringConvertible {
         let description: String
-        /// `usage` for a flag's value, `refused` for a file.
+        /// The command's exit code: `usage` for an invalid flag value, and `refused` for an unreadable or
+        /// invalid file.
         var code = ExitCode.usage
     }
 
@@ -24,8 +27,9 @@ struct RepositoryArguments {
     let invocation: Invocation
     let environment = ChildProcess.ownEnvironment
 
-    /// The whole repository, for a command that has no cluster to fill in the rest. Its stanza is empty:
-    /// `PgBackRest.stanzas` finds it.
+    /// Returns a complete repository definition that is built from the flags alone, for a command that cannot
+    /// get the missing values from a running cluster. The pgBackRest stanza is left empty; the caller looks
+    /// it up with `PgBackRest.stanzas`.
     func repository() throws(Problem) -> BackupRepository {
         let change = try change()
         do { return try change.applied(to: nil, stanza: "") } catch {
@@ -33,7 +37,7 @@ struct RepositoryArguments {
         }
     }
 
-    /// What the flags name, and nothing else.
+    /// Returns a change that contains only the repository settings that the user has given.
     func change() throws(Problem) -> RepositoryChange {
         var change = RepositoryChange()
         change.location = try location(.repository)
@@ -68,7 +72,8 @@ struct RepositoryArguments {
         return change
     }
 
-    /// The value is not repeated, since a URL may have a password in it.
+    /// Returns the error for an invalid value of `flag`; `right` describes a valid value. The message does
+    /// not include the given value, because a URL may contain a password.
     private func wrong(_ flag: Flag, _ right: String) -> Problem {
         Problem(description: "--\(flag): must be \(right)")
     }
@@ -119,7 +124,8 @@ struct RepositoryArguments {
 
     // MARK: files
 
-    /// The lines that are not empty, of a file as editors save it.
+    /// Returns the non-empty lines of the file that `flag` names, or nil if the flag was not given. A byte
+    /// order mark is ignored, and all styles of line ending are accepted.
     private func lines(of flag: Flag) throws(Problem) -> [String]? {
         guard let path = invocation[flag] else { return nil }
         let bytes: [UInt8]
@@ -132,7 +138,8 @@ struct RepositoryArguments {
         return text.split(whereSeparator: \.isNewline).map(String.init)
     }
 
-    /// Comments and the headings of a pgbackrest.conf are passed over.
+    /// Returns the pgBackRest options in the file that `--option-file` names, or nil if the flag was not
+    /// given. Comments and section headings, as in a pgbackrest.conf, are skipped.
     private func secretOptions() throws(Problem) -> [Option]? {
         guard let lines = try lines(of: .optionFile) else { return nil }
         var options: [Option] = []
@@ -151,7 +158,8 @@ struct RepositoryArguments {
 
     private func authority() throws(Problem) -> String? {
         guard let text = try lines(of: .s3CaFile)?.joined(separator: "\n") else { return nil }
-        // A private key in the same file stays here.
+        // Only the certificates are extracted, so that a private key in the same file is never sent to the
+        // cluster.
         let form = #/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/#
         let certificates = text.matches(of: form).map { $0.0 + "\n" }.joined()
         guard !certificates.isEmpty else { throw bad(.s3CaFile, "the file has no certificate in PEM format") }
@@ -186,8 +194,9 @@ struct RepositoryArguments {
         return [Option(Name.key, key), Option(Name.keySecret, secret)]
     }
 
-    /// The values of a key file by the names of their environment variables. Of several profiles it takes the
-    /// one that AWS_PROFILE names, or else `default`.
+    /// Parses the lines of an S3 key file, and returns the credentials by the names of their AWS environment
+    /// variables. If the file has several profiles, the function uses the profile that AWS_PROFILE names, or
+    /// else the profile `default`.
     private func credentials(in file: [String]) -> [String: String] {
         let lines = file.map { String($0.trimmingPrefix(#/\s+/#).replacing(#/\s+$/#, with: "")) }
             .filter { !$0.isEmpty && !$0.hasPrefix("#") && !$0.hasPrefix(";") }

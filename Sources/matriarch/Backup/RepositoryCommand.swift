@@ -4,11 +4,12 @@ import Control
 import Platform
 import Supervision
 
-/// `matriarch backup configure`.
+/// Implements `matriarch backup configure`.
 struct RepositoryCommand: Subcommand {
     private typealias Problem = RepositoryArguments.Problem
 
-    /// The agent bounds each step of its work, and this is more than all of them between two lines.
+    /// How long the command waits for the next line of output from the agent. The agent has a timeout for
+    /// each step of its work, and this value exceeds the sum of the timeouts between any two lines.
     private static let silence = Duration.seconds(400)
     private static let mostDays = 3650
 
@@ -48,9 +49,10 @@ struct RepositoryCommand: Subcommand {
         return .done
     }
 
-    // MARK: reading
+    // MARK: Parsing the flags
 
-    /// The arguments for the agent, which changes one repository at a time.
+    /// Returns the arguments of each request to send to the agent. The agent changes only one repository per
+    /// request, so configuring both repositories takes two requests.
     private func calls() throws -> [Arguments] {
         let common = invocation.arguments.filter { [Flag.off, .dryRun, .yes].contains($0.key) }
         var (request, second) = (try request(), invocation[.secondRepository])
@@ -104,7 +106,8 @@ struct RepositoryCommand: Subcommand {
         return request
     }
 
-    /// 0 for `off`.
+    /// Returns the duration that `flag` gives, in seconds. The result is 0 for the value `off`, and nil if
+    /// the flag was not given.
     private func seconds(_ flag: Flag, example: String, most: Duration = Quantity.longest) throws(Problem)
         -> Int64?
     {
@@ -117,9 +120,10 @@ struct RepositoryCommand: Subcommand {
         return length.milliseconds / 1000
     }
 
-    // MARK: showing
+    // MARK: Printing the settings
 
-    /// Each line begins with the name of its flag.
+    /// Formats the backup settings in `answer`, one setting on each line. Each line is labelled with the name
+    /// of the flag that changes the setting.
     private static func lines(_ answer: RepositoryAnswer) -> [String] {
         let first = answer.settings.map { rows(of: $0, flag: .repository) + rows(of: $0.schedule) } ?? []
         let second = answer.second.map { rows(of: $0, flag: .secondRepository) } ?? []

@@ -7,9 +7,10 @@ import Platform
 import Postgres
 import Supervision
 
-/// `matriarch restore`. It works in its own process, and asks the agent only for the source.
+/// Implements `matriarch restore`. The restore runs in this process and not in the agent. The agent is only
+/// asked for information, such as which backup repository to restore from.
 struct RestoreCommand: Subcommand {
-    /// What `--json` prints.
+    /// The result of a restore, as `--json` prints it.
     private struct Receipt: Encodable {
         let backup: String
         let bytes: UInt64
@@ -60,7 +61,8 @@ struct RestoreCommand: Subcommand {
         RestoreProcess.catchSignals()
         if let own { return try restore(request, from: own, own.tool(on: instance), destination, process) }
         guard var repository = request.repository else { return }
-        // In memory, and only for as long as the restore takes.
+        // pgBackRest's configuration contains the repository's credentials. It is therefore kept in memory
+        // (/dev/shm) if possible, and is removed when the restore ends.
         let scratch =
             (Files.isDirectory("/dev/shm") ? "/dev/shm" : "/tmp") + "/matriarch." + SecureRandom.password()
         let nameless = PgBackRest(instance, stanza: "", directory: scratch)
@@ -76,7 +78,7 @@ struct RestoreCommand: Subcommand {
         try restore(request, from: RestoreSource(repository, of: nil), tool, destination, process)
     }
 
-    // MARK: before anything is copied
+    // MARK: Checks before anything is copied
 
     private func check(_ request: RestoreRequest, _ destination: RestoreDestination) throws {
         guard let port = request.copy?.port else {
@@ -148,7 +150,9 @@ struct RestoreCommand: Subcommand {
         )
     }
 
-    /// `pgbackrest info` takes a wrong passphrase for a damaged file, and quotes it.
+    /// Throws a clear error if the repository cannot be decrypted with the given passphrase. Without this
+    /// check, `pgbackrest info` would report a wrong passphrase as a damaged file, and would quote the file's
+    /// content.
     private func checkPassphrase(of repository: BackupRepository, _ tool: PgBackRest) throws {
         do throws(BackupError) {
             let file = "archive/\(repository.stanza)/archive.info"
@@ -156,7 +160,8 @@ struct RestoreCommand: Subcommand {
                 ["repo-get", file], within: .seconds(120), isWanted: RestoreProcess.isWanted)
             if !text.contains("[db") { throw BackupError("\(file) can't be read", status: 95) }
         } catch {
-            // After other errors pgBackRest may still read the file's copy.
+            // Only exit status 95 indicates a decryption failure. After any other error, pgBackRest may still
+            // be able to read its spare copy of archive.info.
             guard error.status == 95 else { return }
             let advice =
                 "use --passphrase-file to give the passphrase that the repository was "
@@ -165,7 +170,7 @@ struct RestoreCommand: Subcommand {
         }
     }
 
-    // MARK: the work
+    // MARK: Running the restore
 
     private func restore(
         _ request: RestoreRequest, from source: RestoreSource, _ tool: PgBackRest,
@@ -193,7 +198,8 @@ struct RestoreCommand: Subcommand {
             warnOfUnreadableRecord(why)
         }
         if let damage = plan.damage { Transcript.complain("warning: \(damage)\n") }
-        // A new cluster has no clients yet, and may be the only way back.
+        // The disk usage limit does not apply to `--new-cluster`. A new cluster has no clients to protect
+        // yet, and this restore may be the only way to recover the data.
         let work = try RestoreWork(
             "backup \(plan.backup) with \(request.targetFlag)", into: destination, by: process,
             beside: instance, diskLimit: request.copy == nil ? nil : diskLimit)
@@ -235,7 +241,8 @@ struct RestoreCommand: Subcommand {
         )
     }
 
-    /// The cluster's `disk_read_only_at`, or without an agent this node's.
+    /// The cluster's setting `disk_read_only_at`, which limits disk usage in percent, or nil if there is no
+    /// limit. If the agent does not answer, the value comes from this node's configuration.
     private var diskLimit: Int? {
         conversation.ask(.status, as: StatusReport.self).value.map(\.diskReadOnlyAt)
             ?? configuration.diskReadOnlyAt

@@ -2,11 +2,13 @@ import Backup
 import Control
 import Platform
 
-/// Shows the progress of a restore: in one line that is redrawn on a terminal, and in plain lines otherwise.
+/// Prints the progress of a restore. On a terminal, one line is redrawn in place. Otherwise a new line is
+/// printed every few seconds.
 final class RestoreMeter {
     private let conversation: Conversation
     private let redraws: Bool
-    /// Where and when the present phase was first seen.
+    /// The first progress report of the current phase, and the time when it arrived. They are the baseline
+    /// for estimating the remaining time.
     private var first: (progress: RestoreProgress, at: Instant)?
     private var nextAt = Instant.zero
     private var isLineOpen = false

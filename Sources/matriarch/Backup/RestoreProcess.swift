@@ -5,30 +5,35 @@ import Platform
 import Postgres
 import Synchronization
 
-/// What `matriarch restore` changes about its own process: the user that it works as, and its signals.
+/// Manages the process-wide state of `matriarch restore`: the operating system user that the process runs as,
+/// and its signal handlers.
 struct RestoreProcess {
     private static let isInterrupted = Atomic(false)
 
-    /// False after Ctrl-C, SIGTERM or SIGHUP.
+    /// Returns whether the restore should continue. The result is false once the process has received SIGINT
+    /// (Ctrl-C), SIGTERM or SIGHUP.
     static func isWanted() -> Bool { !isInterrupted.load(ordering: .relaxed) }
 
-    /// From now on signals only change `isWanted`, so that the command can tidy up.
+    /// Installs handlers for SIGINT, SIGTERM and SIGHUP that only make `isWanted` return false, so that an
+    /// interrupted restore can clean up before it exits.
     static func catchSignals() {
         signal(SIGPIPE, SIG_IGN)
         for number in [SIGINT, SIGTERM, SIGHUP] {
             let former = signal(number) { _ in RestoreProcess.isInterrupted.store(true, ordering: .relaxed) }
-            // nohup has SIGHUP ignored.
+            // A signal that was being ignored stays ignored. For example, nohup starts the process with
+            // SIGHUP ignored.
             if unsafeBitCast(former, to: Int.self) == unsafeBitCast(SIG_IGN, to: Int.self) {
                 signal(number, SIG_IGN)
             }
         }
     }
 
-    /// The owner of the restored files.
+    /// The operating system user who will own the restored files.
     let user: ServiceUser
     private let wasRoot = geteuid() == 0
 
-    /// Root becomes the owner of the node's data.
+    /// Chooses the user who will own the restored files. If the process runs as root, it switches to the user
+    /// who owns the node's data, but can switch back in `asOperator`.
     init(_ configuration: Configuration) throws {
         guard wasRoot else {
             user = ServiceUser((geteuid(), getegid()))
@@ -41,7 +46,7 @@ struct RestoreProcess {
         try user.become(mayReturn: true)
     }
 
-    /// Does something with the rights of whoever typed the command.
+    /// Runs `work` with the permissions of the user who started the command, who may be root.
     func asOperator<Value>(_ work: () throws -> Value) throws -> Value {
         try wasRoot ? user.asRoot(work) : work()
     }

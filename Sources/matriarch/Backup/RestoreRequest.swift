@@ -3,18 +3,20 @@ import Control
 import Postgres
 import Supervision
 
-/// The command line of `matriarch restore`.
+/// The parsed and validated arguments of `matriarch restore`.
 struct RestoreRequest {
     typealias Problem = RepositoryArguments.Problem
 
     let target: RestoreTarget
-    /// The time zone that was assumed for `--to-time`.
+    /// The time zone that was assumed for a `--to-time` value that names no zone; nil otherwise.
     private(set) var assumedZone: String?
-    /// Nil for a new cluster.
+    /// The directory and port of the separate Postgres instance to restore into. It is nil with
+    /// `--new-cluster`.
     let copy: (directory: String, port: UInt16)?
-    /// Nil for the cluster's own.
+    /// The backup repository that `--repository` names, or nil to use the running cluster's own repository.
     let repository: BackupRepository?
-    /// Nil for the version that was the cluster's at the target.
+    /// The PostgreSQL major version that `--major` gives, or nil to use the version that the cluster ran at
+    /// the recovery target.
     let major: Int?
 
     var targetFlag: String {

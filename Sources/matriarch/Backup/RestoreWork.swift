@@ -2,16 +2,20 @@ import Backup
 import Platform
 import Postgres
 
-/// The directory of one `matriarch restore`: whether it has room, and what is left of it after a failure.
+/// Manages the destination directory of one `matriarch restore`. It checks the free disk space, creates the
+/// directory, and decides what to remove after a failure.
 struct RestoreWork {
-    /// What a copy leaves to the member's own Postgres on a disk that they share.
+    /// The number of bytes that must stay free for the member's own Postgres, if the restored copy is on the
+    /// same disk.
     private static let reserve: UInt64 = 128 << 20
 
-    /// Says which backup and which target. Only the same restore goes on with what a failed one has left.
+    /// A text that identifies the restore by its backup and its recovery target. A failed restore can be
+    /// resumed only by a restore with the same name.
     let name: String
     private let destination: RestoreDestination
     private let process: RestoreProcess
-    /// The part of the path that was there before.
+    /// The deepest directory of the destination path that existed before the restore. Cleaning up removes
+    /// only directories below this one.
     private let existing: String
     private let room: DiskRoom
 
@@ -39,16 +43,18 @@ struct RestoreWork {
         }
     }
 
-    /// Creates the directory. A backup that is copied stays if the work fails by itself, since it may have
-    /// taken hours; otherwise all is taken back.
+    /// Creates the destination directory and runs `work`. If `work` fails after the backup has been copied,
+    /// the files are kept so that the restore can be resumed, because copying may have taken hours. The files
+    /// are removed after an earlier failure, after an interruption, and when disk space runs low.
     ///
-    /// - Parameter work: gets a function that says whether it may continue.
+    /// - Parameter work: The restore itself. Its argument is a function that returns whether the restore
+    ///   should continue.
     func run(log: String, _ work: (_ isWanted: () -> Bool) throws -> Void) throws {
         try process.asOperator {
             try destination.checkEmpty()
             try destination.make(for: (process.user.uid, process.user.gid))
         }
-        // A second restore into the directory must not remove the files of the first.
+        // The lock prevents a concurrent restore into the same directory from removing this restore's files.
         let lock = Files.isDirectory(path) ? try Files.lockDirectory(path) : nil
         defer { withExtendedLifetime(lock) {} }
         if lock != nil { try destination.checkEmpty() }

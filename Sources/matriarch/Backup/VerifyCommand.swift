@@ -2,7 +2,8 @@ import Backup
 import Control
 import Supervision
 
-/// `matriarch backup verify`.
+/// Implements `matriarch backup verify`, which has a member run a test restore, and prints the test's
+/// progress and result.
 struct VerifyCommand: Subcommand {
     let conversation: Conversation
 

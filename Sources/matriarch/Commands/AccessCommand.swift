@@ -3,13 +3,14 @@ import Platform
 import Postgres
 import Supervision
 
-/// `matriarch access set|show|check|reset`.
+/// Implements `matriarch access set|show|check|reset`, which manage the cluster's pg_hba.conf rules.
 struct AccessCommand: Subcommand {
     let conversation: Conversation
 
-    // MARK: changing
+    // MARK: Changing the rules
 
-    /// The files are read here, with the operator's rights. Their content travels in place of the operand.
+    /// Runs `access set`. This process reads the rule files, with the permissions of the user who runs the
+    /// command, and sends their content to the agent in place of the FILE operand.
     func set() -> ExitCode {
         var request = invocation
         do {
@@ -53,7 +54,7 @@ struct AccessCommand: Subcommand {
         return code
     }
 
-    // MARK: telling
+    // MARK: Showing and checking the rules
 
     func show() -> ExitCode {
         conversation.show(AccessListing.self) { listing in

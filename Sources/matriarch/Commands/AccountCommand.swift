@@ -4,15 +4,19 @@ import Platform
 import Postgres
 import Supervision
 
-/// `matriarch user …`, `database …`, `attach` and `detach`. The primary's agent does the work. This program
-/// does it itself, in SQL, for another system user or role, and where the agents can't.
+/// Implements `matriarch user …`, `matriarch database …`, `matriarch attach` and `matriarch detach`.
+///
+/// Normally the primary's agent executes the SQL. This program logs in to Postgres itself if the caller is
+/// neither root nor the agent's user, if PGUSER names another role, or if an agent is too old or is not
+/// running.
 struct AccountCommand: Subcommand {
     let conversation: Conversation
     let configuration: Configuration
-    /// The user or the database that the command names.
+    /// The name of the user or database that was given on the command line.
     private var name: String { invocation[.name] ?? "" }
 
-    /// Runs the SQL of one command, and turns a failure into a message and an exit code.
+    /// Runs `work`, which executes one command's SQL, and returns the command's exit code. If `work` throws,
+    /// the error is printed with a hint.
     private func attempt(_ work: () throws(PostgresError) -> Void) -> ExitCode {
         do { try work() } catch {
             let isInUse = error.state == SQLState("55006")
@@ -39,13 +43,16 @@ struct AccountCommand: Subcommand {
 
     private func tell(_ line: String, _ receipt: Receipt) { succeed(receipt, lines: [line]) }
 
-    /// Ends the role's sessions on the standbys, which dropping the role on the primary does not do.
+    /// Terminates a dropped role's sessions on the standbys. Dropping the role on the primary does not
+    /// terminate those sessions.
     private func endElsewhere(after outcome: AccountOutcome) {
         guard let role = outcome.roleID else { return }
         let request = AccountRequest(.endSessions, role)
         let agent = AgentAccounts(send: { conversation.progress(after: $0) }, holdTime: .zero)
         for member in conversation.status()?.members ?? [] {
-            // This request may be repeated, and a standby may serve readers while its agent is down.
+            // Unreachable standbys are tried too, because their Postgres may still serve read-only sessions
+            // while their agent is down. If the agent fails, the request is safe to repeat over a direct
+            // connection.
             guard member.role == .replica || !member.reachable && member.upstream != nil else { continue }
             if asksAgent, member.reachable, (try? agent.perform(request, on: member.name)) != nil { continue }
             do throws(PostgresError) {
@@ -113,7 +120,7 @@ struct AccountCommand: Subcommand {
         }
     }
 
-    /// The first line of the file that is named; nil when none is.
+    /// Returns the first line of the file that `--password-file` names, or nil if that flag was not given.
     private func chosenPassword() throws(PostgresError) -> String? {
         guard let file = invocation[.passwordFile] else { return nil }
         let bytes: [UInt8]
@@ -158,10 +165,11 @@ struct AccountCommand: Subcommand {
         }
     }
 
-    /// Asks for confirmation on a terminal. A script is not asked.
+    /// Asks the user to confirm `database drop`, and returns whether to proceed. The question is skipped with
+    /// `--yes`, and if stdin is not a terminal.
     private func isAgreed() -> Bool {
         if invocation.has(.yes) || !StandardInput.isTerminal { return true }
-        // The question goes to stderr, because stdout has one value with `--json`.
+        // The question goes to stderr, because with `--json` stdout must contain only one JSON value.
         Transcript.complain("Database \(name) and all its data will be dropped. Type yes to continue:\n")
         if readLine() == "yes" { return true }
         warn("nothing was changed. To drop the database, repeat the command and type yes, or pass --yes")
@@ -184,8 +192,8 @@ struct AccountCommand: Subcommand {
                         + "command on another node"
                 )
             }
-            // The status is fetched first, so that nothing can fail between setting the password and printing
-            // it.
+            // The cluster's status is fetched before the password is set, so that nothing can fail between
+            // setting the password and printing it.
             let hosts =
                 named.isEmpty
                 ? conversation.status().map { ConnectionURL.hosts($0, nearTo: nil) } ?? [] : named

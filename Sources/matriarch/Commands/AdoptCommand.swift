@@ -2,11 +2,12 @@ import Control
 import Glibc
 import Platform
 
-/// `matriarch adopt`: becomes `matriarchd --adopt`, as the owner of the data directory.
+/// Implements `matriarch adopt`, which puts an existing data directory under Matriarch's control. The command
+/// replaces this process with `matriarchd --adopt`, which runs as the owner of the data directory.
 struct AdoptCommand {
     let invocation: Invocation
 
-    /// Returns only when that fails.
+    /// Executes `matriarchd --adopt` in place of this process. The function returns only if that fails.
     func run() -> ExitCode {
         let given = invocation[.directory] ?? ""
         guard let directory = Self.resolved(given) else {
@@ -21,7 +22,8 @@ struct AdoptCommand {
             arguments = ServiceUser(owner).running(arguments)
             ServiceUser(owner).exportHome()
         }
-        // These variables could send the login to another server, or make libpq refuse a standby.
+        // These libpq variables could make matriarchd connect to a different server, or make libpq refuse to
+        // connect to a standby.
         for name in ["PGHOSTADDR", "PGSERVICE", "PGTARGETSESSIONATTRS"] { unsetenv(name) }
         return fail(.refused, "\(ChildProcess.become(arguments[0], arguments))")
     }

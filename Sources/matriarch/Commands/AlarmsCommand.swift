@@ -1,7 +1,8 @@
 import Control
 import Supervision
 
-/// `matriarch alarms`.
+/// Implements `matriarch alarms`, which lists the problems that need an operator, and exits with 1 if there
+/// are any.
 struct AlarmsCommand: Subcommand {
     let conversation: Conversation
 

@@ -1,7 +1,7 @@
 import Control
 import Platform
 
-/// `matriarch certificate authority`.
+/// Implements `matriarch certificate authority`, which prints the certificate of the cluster's built-in CA.
 struct CertificateCommand: Subcommand {
     let conversation: Conversation
 

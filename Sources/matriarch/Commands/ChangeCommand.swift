@@ -2,21 +2,28 @@ import Consensus
 import Control
 import Supervision
 
-/// Submits a change that the agent accepts at once, then polls the status until it shows the change.
+/// The shared logic of the commands that change the cluster. It submits the change to the agent, which
+/// replies as soon as the change is accepted, and then polls the cluster's status until the change has taken
+/// effect.
 struct ChangeCommand: Subcommand {
     let conversation: Conversation
-    /// How long to watch before the rest is left to the cluster.
+    /// How long to wait for the change to take effect. After this time the command fails, but the cluster
+    /// keeps trying to apply the change.
     var timeout = Duration.seconds(60)
-    /// Prints the accepted change in place of the agent's answer.
+    /// A function that prints the agent's reply to an accepted change. If it is nil, the reply is printed in
+    /// the default format.
     var show: ((CommandAnswer) -> Void)?
-    /// Reads from a status why the accepted change can't be made after all.
+    /// A function that inspects a status, and returns the reason why the accepted change has failed, or nil
+    /// if the change can still succeed.
     var failure: (StatusReport) -> String? = { _ in nil }
 
+    /// Submits the change and, unless `--no-wait` was given, waits until the change has taken effect.
+    ///
     /// - Parameters:
-    ///   - isDone: whether a status shows that the change is made.
-    ///   - closing: the line that is printed when the change is made.
-    ///   - isRepeatable: whether the request may be sent again after a change of leader. A change that only
-    ///     the old leader knew of is lost, and the status does not show that.
+    ///   - isDone: A function that returns whether a status shows that the change has taken effect.
+    ///   - closing: The line to print once the change has taken effect.
+    ///   - isRepeatable: Whether it is safe to submit the change again after a new Raft leader is elected. A
+    ///     change that only the old leader had stored is lost, and the status does not reveal that loss.
     func run(closing: String?, isRepeatable: Bool = false, _ isDone: (StatusReport) -> Bool) -> ExitCode {
         let (code, accepted) = conversation.askForChange(conversation.agentArguments)
         guard let accepted else { return code }
@@ -24,12 +31,13 @@ struct ChangeCommand: Subcommand {
         if invocation.has(.noWait) { return .done }
         var wanted = accepted.answer.document
         return follow(closing) { report in
-            // The agent here may be a heartbeat behind the leader.
+            // A status that predates the change is ignored. The local agent's copy of the cluster state can
+            // be one heartbeat behind the Raft leader's.
             guard let version = wanted, let told = report.document, told >= version else { return nil }
             if let why = failure(report) { return fail(.refused, why) }
             guard isRepeatable, told.term > version.term else { return isDone(report) ? .done : nil }
             let (code, again) = conversation.askForChange(conversation.agentArguments, willRetry: true)
-            // `askForChange` has printed the reason.
+            // `askForChange` has already printed the reason for the refusal.
             if code == .refused { return .refused }
             wanted = again?.answer.document ?? version
             return nil
@@ -40,7 +48,10 @@ struct ChangeCommand: Subcommand {
         follow(closing) { isDone($0) ? .done : nil }
     }
 
-    /// - Parameter outcome: what a status says of how the change ended; nil while it goes on.
+    /// Polls the status and prints the progress, until the change has ended or `timeout` expires.
+    ///
+    /// - Parameter outcome: A function that returns the exit code if a status shows that the change has
+    ///   ended, and nil while the change is in progress.
     private func follow(_ closing: String?, _ outcome: (StatusReport) -> ExitCode?) -> ExitCode {
         var (poller, told) = (StatusPoller(conversation), String?.none)
         let code = poller.wait(timeout, every: .milliseconds(200)) { report -> ExitCode? in
@@ -59,7 +70,8 @@ struct ChangeCommand: Subcommand {
         return code ?? fail(poller.codeWhenLate, "\(late)\(state)See `matriarch status`")
     }
 
-    /// The state of the member that the command names.
+    /// Returns a line with the state of the member that the NODE operand names, or nil if the command names
+    /// no member that is listed in `report`.
     private func progress(_ report: StatusReport) -> String? {
         guard let name = invocation[.node],
             let line = report.members.first(where: { $0.name == name })

@@ -1,7 +1,7 @@
 import Control
 import Supervision
 
-/// `matriarch checks [NODE] [--now]`.
+/// Implements `matriarch checks [NODE] [--now]`, which lists the results of the members' health checks.
 struct ChecksCommand: Subcommand {
     let conversation: Conversation
 

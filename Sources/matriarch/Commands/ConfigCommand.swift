@@ -2,17 +2,22 @@ import Control
 import Platform
 import Supervision
 
-/// `matriarch config show|set|reset`.
+/// Implements `matriarch config show|set|reset`, which manage the cluster-wide settings.
 struct ConfigCommand: Subcommand {
     let conversation: Conversation
 
-    /// - Parameter show: see `ChangeCommand`.
+    /// Submits the change of settings that the command's arguments describe, and waits until it has taken
+    /// effect.
+    ///
+    /// - Parameter show: A function that prints the agent's reply, or nil to print the reply in the default
+    ///   format.
     func change(show: ((CommandAnswer) -> Void)? = nil) -> ExitCode {
         let wanted: SettingsChange
         do throws(SettingsRefusal) { wanted = try SettingsChange(invocation.arguments) } catch {
             return fail(error.exitCode, "\(error)")
         }
-        // A shorter lease takes effect only after the longer one has expired everywhere.
+        // The timeout is longer than usual, because a shorter `lease_duration` takes effect only after the
+        // previous, longer lease has expired on all members.
         let change = ChangeCommand(conversation: conversation, timeout: .seconds(90), show: show)
         var waiting: String?
         let closing = "Done: the requested settings are stored for all members"
@@ -20,7 +25,8 @@ struct ConfigCommand: Subcommand {
             let now = Self.waiting(for: wanted, in: $0)
             if let now, now != waiting { conversation.tell(now) }
             waiting = now
-            // A change of tls that waits for a member holds up no other change.
+            // The setting `tls` is excluded here, so that a pending change of `tls` that waits for some
+            // member does not block changes of other settings.
             let others = lines().value?.filter { $0.key != SharedSetting.tls.key }
             return now == nil && others?.allSatisfy { $0.becomes == nil } == true
         }
@@ -39,8 +45,8 @@ struct ConfigCommand: Subcommand {
             .map(\.name)
     }
 
-    /// What a change of `tls` or `tls_names` still waits for; nil when it is in force on all members that
-    /// can be reached.
+    /// Returns a message that says which members a change of `tls` or `tls_names` is still waiting for.
+    /// Returns nil if `change` affects neither setting, or if it has taken effect on all reachable members.
     private static func waiting(for change: SettingsChange, in report: StatusReport) -> String? {
         guard change.tls != nil || change.tlsNames != nil, let security = report.security else { return nil }
         let pending = report.members.filter { security.pending.contains($0.name) }

@@ -5,16 +5,18 @@ import Platform
 import Postgres
 import Supervision
 
-/// `matriarch connect`: psql on the primary.
+/// Implements `matriarch connect`, which runs psql connected to the primary.
 struct ConnectCommand: Subcommand {
     let conversation: Conversation
     let configuration: Configuration
 
     private var access: PrimaryAccess { PrimaryAccess(configuration: configuration) }
 
-    /// Becomes psql, or ends as psql does; returns only when it can't.
+    /// Runs psql, either in place of this process, or as a child process whose exit status this process then
+    /// exits with. The function returns only if psql cannot be started.
     func run() -> ExitCode {
-        // These variables could send psql to another server, or make it refuse the primary.
+        // These libpq variables could make psql connect to a different server, or refuse to connect to the
+        // primary.
         for name in ["PGHOSTADDR", "PGSERVICE", "PGTARGETSESSIONATTRS"] { unsetenv(name) }
         let arguments = PsqlArguments(invocation.rest)
         let isOurs =
@@ -30,7 +32,8 @@ struct ConnectCommand: Subcommand {
             refusal.kind != .timedOut
         else { return becomePsql(at: place) }
         guard refusal.state != .cannotConnectNow else {
-            // The proxy has waited for a primary already. This is psql's status for a failed connection.
+            // The proxy has already waited for a primary, so starting psql would only wait again. Exit status
+            // 2 is what psql returns for a failed connection.
             warn("\(refusal.serverMessage)")
             exit(2)
         }
@@ -57,7 +60,8 @@ struct ConnectCommand: Subcommand {
 
     private func export(_ place: [String: String]) {
         for (keyword, value) in place {
-            // The caller's own database takes precedence. Its user and password are in `place` already.
+            // A PGDATABASE that the user has set is not overwritten. PGUSER and PGPASSWORD can be
+            // overwritten, because `place` already contains the user's values.
             let isDatabase = keyword == "dbname"
             setenv(isDatabase ? "PGDATABASE" : "PG" + keyword.uppercased(), value, isDatabase ? 0 : 1)
         }
@@ -69,9 +73,12 @@ struct ConnectCommand: Subcommand {
         return fail(.refused, "could not run psql: \(error); install postgresql-client")
     }
 
-    /// Runs psql as the agent's role at the primary's Unix socket, which no rule closes.
+    /// Runs psql as the agent's own role (`admin_role`) through the primary's Unix socket, where no
+    /// pg_hba.conf rule of the operator can block that role. If the primary is another node, the agents relay
+    /// the connection.
     ///
-    /// - Returns: nil when there is no way there; the reason is printed.
+    /// - Returns: An exit code if psql cannot be started, or nil if the primary's socket cannot be reached.
+    ///   The reason has been printed in both cases.
     private func runAsAgent() -> ExitCode? {
         let place = [
             "host": configuration.runtimeDirectory, "port": String(configuration.postgresPort),
@@ -97,7 +104,9 @@ struct ConnectCommand: Subcommand {
         }
     }
 
-    /// Peer authentication accepts only the agent's user, also in place of root.
+    /// Switches this process from root to the agent's operating system user, and returns false if that fails.
+    /// The switch is needed because peer authentication for `admin_role` accepts only the agent's user, and
+    /// not root.
     private func becomeAgentsUser() -> Bool {
         guard geteuid() == 0 else { return true }
         do {

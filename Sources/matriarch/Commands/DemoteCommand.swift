@@ -2,9 +2,12 @@ import Control
 import Platform
 import Supervision
 
-/// `matriarch cluster demote`. The leader says `tryAgain` until the primary has stopped.
+/// Implements `matriarch cluster demote`, which turns this cluster into a standby of another site. The
+/// command repeats its request, because the Raft leader replies with `tryAgain` until the primary has
+/// stopped.
 struct DemoteCommand: Subcommand {
-    /// For a step that tells of no progress. An election and a shutdown take less.
+    /// How long the command waits without any sign of progress from the leader. A Raft election and a
+    /// shutdown of Postgres normally take less time.
     private static let timeout = Duration.seconds(90)
     private static let reminderInterval = Duration.seconds(10)
 
@@ -22,7 +25,8 @@ struct DemoteCommand: Subcommand {
             conversation.tell("Nothing was changed")
             return .done
         }
-        // Given at the wrong site, the command gives up the writes that were meant to stay.
+        // If the plan has warnings, the user must confirm it. Running this command at the wrong site would
+        // discard the writes that the user meant to keep.
         let asks = StandardInput.isTerminal && !steps.warnings.isEmpty
         if !asks { steps.lines.forEach(conversation.tell) }
         guard !asks || conversation.isAgreed(to: steps.lines) else { return .refused }

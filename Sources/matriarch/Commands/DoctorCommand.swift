@@ -3,7 +3,8 @@ import Control
 import Platform
 import Supervision
 
-/// `matriarch doctor`: the agents look at their nodes; where none runs this program looks at the machine.
+/// Implements `matriarch doctor`, which checks the cluster for problems. Each agent checks its own node. If
+/// the local agent does not answer, this program checks the local machine itself.
 struct DoctorCommand: Subcommand {
     let conversation: Conversation
 
@@ -17,7 +18,8 @@ struct DoctorCommand: Subcommand {
             findings += MachineFacts(of: configuration).findings
             if reply.code == .unreachable { findings += DoctorCommand.portFindings(configuration) }
         }
-        // A running agent knows only the files that it has started with.
+        // File permissions are checked here too, because a running agent knows only the files in the
+        // configuration that it started with.
         findings += AgentUser(of: configuration).findings.filter { own in
             !findings.contains { $0.text == own.text && $0.node == configuration.nodeName }
         }
@@ -28,7 +30,8 @@ struct DoctorCommand: Subcommand {
         return show(findings)
     }
 
-    /// Prints the findings, and the verdict once. A script gets the verdict of a failure on stderr.
+    /// Prints the findings and a final summary line, and returns the exit code. If a problem needs attention
+    /// and the output is JSON or is not a terminal, the summary line goes to stderr instead of stdout.
     private func show(_ findings: [Finding]) -> ExitCode {
         let view = DoctorView(findings: findings, screen: .current)
         let fails = findings.contains(where: \.needsHands)
@@ -36,7 +39,8 @@ struct DoctorCommand: Subcommand {
         if invocation.wantsJSON {
             StandardOutput.write(jsonOf: findings)
         } else {
-            // The verdict is the last line of the view.
+            // The view's last line is the summary. That line is left out here if it is printed on stderr
+            // below.
             let lines = view.text.dropLast().split(separator: "\n", omittingEmptySubsequences: false)
             StandardOutput.write(lines.dropLast(warns ? 1 : 0).joined(separator: "\n") + "\n")
         }
@@ -67,15 +71,16 @@ struct DoctorCommand: Subcommand {
         }
     }
 
-    /// The command line checks clock synchronization itself, because systemd denies the agent every system
-    /// call that could also set the clock.
+    /// The findings about this machine's clock synchronization. This program performs the check instead of
+    /// the agent, because systemd denies the agent every system call that could also set the clock.
     private static var clockFindings: [Finding] {
         var facts = MachineFacts()
         facts.isClockKept = WallClock.isKept
         return facts.findings.filter { $0.severity > .ok }
     }
 
-    /// Reports ports that are in use while no agent runs, since they would keep the node from starting.
+    /// Returns a warning for each configured port that is unavailable, because such a port would prevent the
+    /// node from starting. The function is called only while no agent is running.
     private static func portFindings(_ configuration: Configuration) -> [Finding] {
         let own: [(setting: String, port: Int)] = [
             ("http_port", configuration.httpPort), ("peer_port", configuration.peerPort),

@@ -1,13 +1,14 @@
 import Control
 import Platform
 
-/// `matriarch events`.
+/// Implements `matriarch events`, which prints the cluster's history.
 struct EventsCommand: Subcommand {
     let conversation: Conversation
 
     func run() -> ExitCode {
         let view = EventsView(screen: .current)
-        // Events are folded into stories only when the history is complete.
+        // With `--follow` or `--all`, each event is printed as it arrives. Otherwise the whole history is
+        // collected first, so that the events of each failover can be grouped into one entry.
         let comesAtOnce = invocation.has(.follow) || invocation.has(.all)
         var events: [LoggedEvent] = []
         let reply = conversation.ask(
@@ -22,7 +23,8 @@ struct EventsCommand: Subcommand {
                 events.append(event)
             }
         }
-        // There may be no event at all.
+        // `ask` reports a reply without any value as unreadable. That is not an error here, because the
+        // history may be empty.
         let code = reply.failure == Conversation.unreadable ? .done : reply.then { _ in .done }
         StandardOutput.write(lines: HistoryEntry.folded(events).flatMap(view.lines))
         return code

@@ -2,6 +2,8 @@ import Control
 import Platform
 import Supervision
 
+/// Implements `matriarch explain`, which shows how the primary was chosen and which standbys could be
+/// promoted.
 struct ExplainCommand: Subcommand {
     let conversation: Conversation
 

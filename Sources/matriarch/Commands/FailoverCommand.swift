@@ -3,15 +3,18 @@ import Control
 import Platform
 import Supervision
 
-/// `matriarch failover`, and `matriarch region move`, which also moves the synchronous standbys and the
-/// votes.
+/// Implements `matriarch failover` (also called `switchover`) and `matriarch region move`. Both make another
+/// member the primary. A region move first also moves the synchronous standbys and the Raft voters to the new
+/// region.
 struct FailoverCommand: Subcommand {
-    /// How long the command watches a switchover that makes no progress.
+    /// How long the command waits for a switchover that makes no progress.
     private static let timeout = Timings.switchoverTimeout * 2
-    /// A region move first moves standbys and votes, and may need a second attempt at promotion.
+    /// How long the command waits for a region move that makes no progress. This is longer than `timeout`,
+    /// because a move first changes the synchronous standbys and the voters, and may need a second attempt at
+    /// promotion.
     private static let regionMoveTimeout = timeout * 2
     private static let listeningTime = Duration.seconds(3)
-    /// How long the command waits for the events that contain the measured downtime.
+    /// How long the command waits for the new primary's events, which contain the measured write downtime.
     private static let eventsTimeout = Duration.seconds(5)
     private static let pollInterval = Duration.milliseconds(100)
     let conversation: Conversation
@@ -30,7 +33,8 @@ struct FailoverCommand: Subcommand {
             return ForceCommand(conversation: conversation, before: before).run()
         }
         if let answer = moveUnderWay(before) { return follow(answer, from: before) }
-        // A move that waited out another one's pause would undo it.
+        // A second region move must not wait while a first move has stopped the primary. After the wait, the
+        // second move would run and undo the first.
         let isSecondMove = invocation[.region] != nil && before.switchoverTo != nil
         let mayWait = invocation.entry.id != .regionMove && !isSecondMove
         let isWatched = mayWait && !invocation.has(.dryRun) && !invocation.has(.noWait) && !before.paused
@@ -40,13 +44,16 @@ struct FailoverCommand: Subcommand {
         let (code, accepted) = conversation.askForChange(arguments(before))
         guard let accepted else {
             guard code == .tryAgain, isWatched, let now = poller.poll() else { return code }
-            // The primary may have been lost a moment ago, and replaced since.
+            // The request may have failed because the primary was lost a moment ago. In that case the command
+            // follows the automatic failover, which may already be complete.
             return now.primary == nil || now.term > before.term ? awaitSurvivor(before) : code
         }
         return invocation.has(.dryRun) ? tellPlan(accepted) : follow(accepted.answer, from: before)
     }
 
-    /// An agent that has just started knows of no primary until it has heard the other members.
+    /// Returns the cluster's status, or nil if the agent does not answer. An agent that has just started
+    /// knows no primary until it hears from the other members, so the function waits up to `listeningTime`
+    /// for that.
     private func firstStatus(_ poller: inout StatusPoller) -> StatusReport? {
         let end = Deadline.after(Self.listeningTime)
         while let report = poller.poll() {
@@ -58,8 +65,9 @@ struct FailoverCommand: Subcommand {
         return nil
     }
 
-    /// The arguments for the agent. A healthy primary needs no `--force`, but a target that is named with it
-    /// may be in any region.
+    /// Returns the arguments of the switchover request to the agent. `--force` is removed, because a
+    /// switchover from a healthy primary does not need it. However, `--force` allows a target in any region,
+    /// so `--region` is added if the target is outside the primary's region.
     private func arguments(_ before: StatusReport) -> Arguments {
         var arguments = conversation.agentArguments
         arguments[.noWait] = invocation[.noWait]
@@ -69,8 +77,9 @@ struct FailoverCommand: Subcommand {
         return arguments
     }
 
-    /// Waits for the automatic failover while there is no primary. If the old primary comes back instead, it
-    /// is asked for a switchover.
+    /// Waits for the automatic failover while there is no primary. If the resulting primary is not the one
+    /// that the user asked for, for example because the old primary came back, the command starts over and
+    /// requests a switchover.
     func awaitSurvivor(_ before: StatusReport) -> ExitCode {
         let (code, last) = watch(SurvivorStory(before: before, isForced: invocation.has(.force)))
         guard code == .done, let last else { return code }
@@ -81,7 +90,8 @@ struct FailoverCommand: Subcommand {
         return finish(CommandAnswer(verdict: .accepted), under: last.primary)
     }
 
-    /// The answer to follow if the same region move is already under way; nil otherwise.
+    /// If the requested region move is already in progress, returns a reply as if the agent had just accepted
+    /// the move, so that the command can show its progress. Returns nil otherwise.
     private func moveUnderWay(_ before: StatusReport) -> CommandAnswer? {
         guard let region = invocation[.region], !invocation.has(.dryRun),
             let target = before.switchoverTo, (invocation[.to] ?? target) == target,
@@ -126,12 +136,14 @@ struct FailoverCommand: Subcommand {
     private func tell(_ story: some SwitchoverStory, _ answer: CommandAnswer) -> ExitCode {
         let (code, last) = watch(story)
         guard code == .done else { return code }
-        // The story of `region move` has its own last line, which names the primary.
+        // `region move` needs no summary, because the last line that `RegionStory` prints already names the
+        // new primary.
         if story is FailoverStory, !invocation.wantsJSON, let last { tellSummary(last) }
         return finish(answer, under: last?.primary)
     }
 
-    /// Prints who is primary now. A failure to read the events only leaves the downtime out of that line.
+    /// Prints a line with the new primary's name and the write downtime. If the primary's events cannot be
+    /// read, the line is printed without the downtime.
     private func tellSummary(_ report: StatusReport) {
         guard let primary = report.primary else { return }
         var events: [LoggedEvent] = []
@@ -143,7 +155,10 @@ struct FailoverCommand: Subcommand {
         conversation.tell(FailoverStory.summary(primary: primary, term: report.term, events: events))
     }
 
-    /// - Returns: the status that ended the story, if it ended well.
+    /// Polls the status and prints the progress of a change of primary, until the change completes, is
+    /// aborted or times out.
+    ///
+    /// - Returns: The exit code, and the final status if the change succeeded.
     private func watch(_ begun: some SwitchoverStory) -> (code: ExitCode, last: StatusReport?) {
         var story = begun
         story.opening().forEach(conversation.tell)
@@ -177,7 +192,8 @@ struct FailoverCommand: Subcommand {
         return outcome ?? (fail(poller.codeWhenLate, late + (lastReason ?? "see `matriarch status`")), nil)
     }
 
-    /// With `--json`, prints the accepted answer with the resulting primary.
+    /// Ends the command successfully. With `--json`, the function prints the agent's reply, with its `target`
+    /// set to `primary`.
     private func finish(_ answer: CommandAnswer, under primary: String?) -> ExitCode {
         var done = answer
         done.target = primary.map { MemberID($0) }

@@ -3,13 +3,14 @@ import Control
 import Platform
 import Supervision
 
-/// `matriarch failover --force` and `matriarch quorum force`: shows what would be lost, and asks for consent.
+/// Implements `matriarch failover --force` and `matriarch quorum force`. Both commands can lose data, so they
+/// first show what would be lost and ask for confirmation.
 struct ForceCommand: Subcommand {
     let conversation: Conversation
-    /// The status when a failover was asked for; nil when it is about the quorum.
+    /// The cluster's status at the start of `failover --force`. It is nil for `quorum force`.
     var before: StatusReport?
 
-    /// How long a failover that is under way by itself is waited for.
+    /// How long `failover --force` waits for an automatic failover that is already in progress.
     private static let timeout = Duration.seconds(20)
     private static let pollInterval = Duration.milliseconds(200)
 
@@ -24,7 +25,8 @@ struct ForceCommand: Subcommand {
             tell(plan, "Nothing was changed")
             return .done
         }
-        // For a failover, `--force` is a script's consent. Forcing the quorum needs a yes as well.
+        // `failover --force` asks for confirmation only on a terminal, because in a script the flag `--force`
+        // counts as consent. `quorum force` always needs a typed yes or `--yes`.
         guard conversation.isAgreed(to: plan.answer.lines, asks: before == nil || StandardInput.isTerminal)
         else { return .refused }
         arguments[.dryRun] = nil
@@ -41,18 +43,19 @@ struct ForceCommand: Subcommand {
             tell(done, hasBegun)
             return .done
         }
-        // For a failover the JSON value is printed at the end.
+        // A forced failover prints its JSON result later, in `follow`, when the new primary is known.
         if before == nil { tell(done, hasBegun) } else { conversation.tell(hasBegun) }
         return follow()
     }
 
-    /// Waits until a primary accepts writes.
+    /// Waits until a primary accepts writes, and returns the command's exit code.
     private func follow() -> ExitCode {
         if let before { return FailoverCommand(conversation: conversation).awaitSurvivor(before) }
         return ChangeCommand(conversation: conversation).watch("The cluster accepts writes again", \.writable)
     }
 
-    /// Asks the agent what would be lost. The plan is nil if a primary accepts writes in the meantime.
+    /// Sends the request as a dry run, to learn what the forced operation would lose. If a primary begins to
+    /// accept writes in the meantime, the result is `done` without a plan.
     private func plan(_ arguments: Arguments) -> (code: ExitCode, accepted: Conversation.Accepted?) {
         let isWatched = before != nil && !invocation.has(.noWait) && !invocation.has(.dryRun)
         let end = Deadline.after(isWatched ? Self.timeout : .zero)

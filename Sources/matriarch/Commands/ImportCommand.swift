@@ -3,11 +3,13 @@ import Control
 import Importing
 import Platform
 
-/// `matriarch import patroni` and `matriarch import repmgr`.
+/// Implements `matriarch import patroni` and `matriarch import repmgr`, which convert a configuration file of
+/// those tools and print it as a matriarch.conf.
 struct ImportCommand: Subcommand {
     let conversation: Conversation
     let configuration: Configuration
 
+    /// The result of the import, as `--json` prints it.
     private struct Answer: Encodable {
         let configuration: String
         let sources: [String]

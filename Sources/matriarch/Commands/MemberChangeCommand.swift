@@ -2,10 +2,12 @@ import Control
 import Platform
 import Supervision
 
-/// `matriarch member remove|promote-voter|demote-voter`.
+/// Implements `matriarch member remove|promote-voter|demote-voter`, which change the cluster's members and
+/// voters.
 struct MemberChangeCommand: Subcommand {
     let conversation: Conversation
-    /// Reads the operator's answer to a question; nil where there is no terminal to ask on.
+    /// A function that reads the user's answer to a confirmation prompt. It is nil if stdin is not a
+    /// terminal.
     var terminal: (() -> String?)? = StandardInput.isTerminal ? { readLine() } : nil
 
     func remove() -> ExitCode {
@@ -17,7 +19,8 @@ struct MemberChangeCommand: Subcommand {
         return code
     }
 
-    /// What a removed machine still knows, and the commands that end that.
+    /// The lines of a notice that lists the secrets that a removed machine still has, and the commands that
+    /// replace those secrets.
     private var knowledge: [String] {
         [
             "The removed machine keeps its data, the cluster secret, the key of the agents' certificate",
@@ -42,9 +45,10 @@ struct MemberChangeCommand: Subcommand {
             }
     }
 
-    /// Carries out `--dry-run`, or asks before automatic failover ends.
+    /// Previews the change before it is submitted. With `--dry-run`, the function prints the plan. On a
+    /// terminal, it asks for confirmation if the change would make automatic failover impossible.
     ///
-    /// - Returns: the exit code; nil when the change is to be submitted.
+    /// - Returns: The exit code if the command ends here, or nil if the change should be submitted.
     private func preliminaries() -> ExitCode? {
         let isDryRun = invocation.has(.dryRun)
         guard isDryRun || terminal != nil && !invocation.has(.yes) else { return nil }
@@ -75,7 +79,8 @@ struct MemberChangeCommand: Subcommand {
 
     private var name: String { invocation[.node] ?? "" }
 
-    /// Nil when the status does not list the member.
+    /// Returns whether the member that the command names is a voter, or nil if `report` does not list that
+    /// member.
     private func isVoter(in report: StatusReport) -> Bool? {
         report.members.first { $0.name == name }?.voter
     }

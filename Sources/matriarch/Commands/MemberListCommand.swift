@@ -1,6 +1,7 @@
 import Control
 import Platform
 
+/// Implements `matriarch member list`, which prints a table of the cluster's members.
 struct MemberListCommand {
     let conversation: Conversation
 

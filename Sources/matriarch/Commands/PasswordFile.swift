@@ -3,11 +3,13 @@ import Glibc
 import Platform
 import Supervision
 
-/// The value of `--password-file`.
+/// Reads the password from the file that `--password-file` names, or from stdin if the name is `-`.
 enum PasswordFile {
+    /// An error that says why the password file cannot be read, or why its password is invalid.
     struct Unreadable: Error, CustomStringConvertible { let description: String }
 
-    /// More than any password with its line ends, so that a long one is refused in its own words.
+    /// The maximum number of bytes to read. The limit is far above the longest valid password, so that an
+    /// overlong password gets the specific error message of `PasswordText` instead of a read error.
     private static let limit = 64 << 10
 
     static func read(_ path: String) throws(Unreadable) -> String {
@@ -20,7 +22,8 @@ enum PasswordFile {
         }
     }
 
-    /// Reads the descriptor itself, since /dev/stdin can't be opened after a change of user.
+    /// Reads stdin directly from its file descriptor, because /dev/stdin cannot be opened after a switch to
+    /// another user.
     private static func readInput() throws(SystemError) -> [UInt8] {
         var (content, piece) = ([UInt8](), [UInt8](repeating: 0, count: 4096))
         while content.count <= limit {

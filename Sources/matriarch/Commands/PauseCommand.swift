@@ -1,7 +1,7 @@
 import Control
 import Supervision
 
-/// `matriarch pause` and `matriarch resume`.
+/// Implements `matriarch pause` and `matriarch resume`, which turn automatic failover off and on again.
 struct PauseCommand {
     let conversation: Conversation
 

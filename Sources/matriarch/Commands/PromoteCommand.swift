@@ -2,9 +2,11 @@ import Control
 import Platform
 import Supervision
 
-/// `matriarch cluster promote`.
+/// Implements `matriarch cluster promote`, which makes a standby cluster stop replicating from its source
+/// (the primary at another site) and accept writes.
 struct PromoteCommand: Subcommand {
-    /// How long the leader may take to ask the source, or to be elected.
+    /// How long the command retries its request while a Raft leader is being elected, or while the leader
+    /// checks the source cluster.
     private static let timeout = Duration.seconds(40)
 
     let conversation: Conversation
@@ -26,7 +28,8 @@ struct PromoteCommand: Subcommand {
         return ChangeCommand(conversation: conversation).watch("The cluster accepts writes", \.writable)
     }
 
-    /// The leader answers once it has had a fresh look at the source.
+    /// Sends the request, and retries while the reply is `tryAgain`. The Raft leader gives a final reply only
+    /// after a fresh check of the source cluster.
     private func ask(_ arguments: Arguments) -> (code: ExitCode, accepted: Conversation.Accepted?) {
         Wait.run(Self.timeout, every: .milliseconds(30)) { _ in
             let reply = conversation.askForChange(arguments, willRetry: true)

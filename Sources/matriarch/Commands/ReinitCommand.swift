@@ -1,9 +1,10 @@
 import Control
 import Supervision
 
-/// `matriarch reinit`.
+/// Implements `matriarch reinit`, which clones a standby again from a new base backup.
 struct ReinitCommand: Subcommand {
-    /// How long the command watches the base backup. The clone goes on afterwards.
+    /// How long the command waits for the clone to finish. If the command times out, the clone still
+    /// continues.
     private static let cloneTimeout = Duration.seconds(3600)
     let conversation: Conversation
 
@@ -11,7 +12,9 @@ struct ReinitCommand: Subcommand {
         let name = invocation[.node] ?? ""
         var hasBegun = false
         var change = ChangeCommand(conversation: conversation, timeout: ReinitCommand.cloneTimeout)
-        // The leader of a standby cluster may learn of the source's upgrade only after it has accepted.
+        // In a standby cluster, the leader may accept the request and only then learn that the source cluster
+        // has a new system identifier, for example after a major upgrade. The leader cannot clone that
+        // source, so the command fails instead of waiting.
         change.failure = { report in
             guard report.leader == name, let source = report.source, source.hasOtherSystem == true else {
                 return nil

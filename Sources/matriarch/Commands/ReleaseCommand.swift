@@ -4,20 +4,25 @@ import Glibc
 import Platform
 import Supervision
 
-/// `matriarch release`: has the cluster end, and waits until this node is plain. Without an agent it runs
-/// `matriarchd --release` as the owner of the state.
+/// Implements `matriarch release`, which dissolves the cluster and leaves plain Postgres data directories
+/// that run without Matriarch. The command asks the agents to release all members, and waits until this node
+/// is converted. If no agent is running, the command converts only this node, by running `matriarchd
+/// --release` as the owner of the state directory.
 struct ReleaseCommand: Subcommand {
     let conversation: Conversation
     let configuration: Configuration
 
-    /// What the agents may take beyond `stop_timeout`.
+    /// The extra time that the command gives the agents to stop, in addition to the setting `stop_timeout`.
     private static let margin = Duration.seconds(60)
     private static let pollInterval = Duration.milliseconds(100)
-    /// The agent records an event for each refusal.
+    /// The interval between retries of the request to the agent. It is longer than `pollInterval`, because
+    /// the agent records an event for each request that it refuses.
     private static let askInterval = Duration.milliseconds(500)
-    /// In this time an agent whose leader has just left with the release exits too.
+    /// How long the command retries while the agent replies with `tryAgain`. If the Raft leader has just
+    /// exited because of a release, the local agent also exits within this time.
     private static let exitTimeout = Duration.seconds(3)
 
+    /// The exit code and output of one run of `matriarchd --release`.
     private struct Outcome {
         var code: ExitCode
         var lines: [String] = []
@@ -30,7 +35,8 @@ struct ReleaseCommand: Subcommand {
             let reply = conversation.ask(.release, [.dryRun: "true"], as: CommandAnswer.self)
             if let plan = reply.value { return releaseCluster(plan.lines) }
             let (code, failure) = (reply.code, reply.failure)
-            // An agent that is starting or exiting has the state, but no control socket.
+            // An agent that is starting or exiting has no control socket, but still holds the lock of the
+            // state directory. `releaseNode` then returns nil, and the loop retries.
             if code == .unreachable { return releaseNode() }
             if code == .tryAgain, !lastTry.isPast { return nil }
             let hint =
@@ -64,7 +70,9 @@ struct ReleaseCommand: Subcommand {
         } ?? late()
     }
 
-    /// - Returns: nil while an agent has the state.
+    /// Converts only this node to plain Postgres, by running `matriarchd --release`.
+    ///
+    /// - Returns: The exit code, or nil if a running agent holds the lock of the state directory.
     private func releaseNode() -> ExitCode? {
         var outcome = agentProgram(invocation.has(.dryRun) ? ["--check"] : [])
         if outcome.code == .done, invocation.has(.dryRun) { return show(plan: outcome.lines) }

@@ -2,9 +2,11 @@ import Control
 import Platform
 import Supervision
 
-/// `matriarch restart [NODE|--rolling]`.
+/// Implements `matriarch restart [NODE|--rolling]`, which restarts Postgres on one member or on all members
+/// in turn.
 struct RestartCommand: Subcommand {
-    /// How long the agent may be silent. One of release 0.4 says nothing until Postgres is back.
+    /// How long the command waits for output from the agent. The timeout is long because an agent of release
+    /// 0.4 sends nothing until Postgres has restarted.
     private static let silence = Duration.seconds(200)
     private static let timeout = Duration.seconds(120)
     let conversation: Conversation
@@ -34,7 +36,8 @@ struct RestartCommand: Subcommand {
         return code
     }
 
-    /// The refusal of a name that is no member's. Without a status the agent's own answer decides.
+    /// Returns an error message if `name` is not a member of the cluster, and nil otherwise. The result is
+    /// also nil if the status is unavailable, which leaves the check to the agent.
     private func refusal(to name: String) -> String? {
         guard let report = conversation.ask(.status, as: StatusReport.self).value else { return nil }
         let members = report.members.map(\.name)
@@ -53,9 +56,10 @@ struct RestartCommand: Subcommand {
         return code
     }
 
-    /// Restarts the replicas one by one, then switches over and restarts the former primary.
+    /// Performs a rolling restart. It restarts the standbys one at a time, then switches over to a standby,
+    /// and finally restarts the former primary.
     ///
-    /// - Parameter settling: how long to wait for a member that is about to be a standby.
+    /// - Parameter settling: How long to wait at the start for a member that is about to become a standby.
     func roll(settling: Duration = .seconds(30), _ tell: (AnswerLine) -> Void) -> ExitCode {
         var poller = StatusPoller(conversation)
         guard let before = settledStatus(&poller, within: settling) else { return poller.code }
@@ -71,7 +75,8 @@ struct RestartCommand: Subcommand {
         }
         var replicas: [String] = []
         for name in before.members.filter({ $0.role == .replica && $0.name != before.primary }).map(\.name) {
-            // An operator may have paused it while the others were restarted.
+            // The status is fetched again, because an operator may have paused WAL replay on this standby
+            // while the previous standbys were being restarted.
             let now =
                 replicas.isEmpty ? before : conversation.ask(.status, as: StatusReport.self).value ?? before
             if now.members.contains(where: { $0.name == name && $0.isReplayPaused == true }) {
@@ -89,8 +94,9 @@ struct RestartCommand: Subcommand {
         }
         guard let primary = before.primary else { return .done }
         if !replicas.isEmpty {
-            // A restarted replica must confirm its logical slots again, which may take longer than a
-            // switchover waits. If none does in time, the refusal of the switchover gives the reason.
+            // A restarted standby must verify its copies of the logical replication slots again, which may
+            // take longer than a switchover would wait. If no standby finishes in time, the switchover is
+            // refused with a message that gives the reason.
             _ = wait { report in
                 report.members.contains { replicas.contains($0.name) && $0.unprotectedSlots.isEmpty }
             }
@@ -107,8 +113,10 @@ struct RestartCommand: Subcommand {
         return waited == .done ? .done : stopped(at: primary, waited)
     }
 
-    /// A member's line is its last report. After a switchover the former primary needs a moment to be listed
-    /// as a replica, and the new one may be listed as a replica still.
+    /// Returns the cluster's status, after waiting up to `limit` for members that are about to become
+    /// standbys. The status shows each member's most recent report, which can be stale. Just after a
+    /// switchover, the former primary is not yet listed as a replica, and the new primary may still be listed
+    /// as one.
     private func settledStatus(_ poller: inout StatusPoller, within limit: Duration) -> StatusReport? {
         let passing: [MemberState] = [.started, .starting, .stopped, .fenced, .rewinding]
         var last: StatusReport?
@@ -120,7 +128,7 @@ struct RestartCommand: Subcommand {
         return last
     }
 
-    /// The members that should be standbys, and are not listed as such.
+    /// Returns the members that should be standbys, but that `report` does not list with the role `replica`.
     private func absentStandbys(_ report: StatusReport) -> [StatusReport.Line] {
         report.members.filter { $0.upstream != nil && $0.role != .replica && $0.name != report.primary }
     }
@@ -133,7 +141,9 @@ struct RestartCommand: Subcommand {
         report.members.contains { $0.name == name && $0.serving }
     }
 
-    /// - Returns: `done`, or what to exit with.
+    /// Polls the cluster's status until `isDone` returns true.
+    ///
+    /// - Returns: `done` on success, or the exit code for a timeout.
     private func wait(for name: String? = nil, until isDone: (StatusReport) -> Bool) -> ExitCode {
         func progresses(_ report: StatusReport) -> Bool { report.progressing(or: name) != nil }
         var poller = StatusPoller(conversation)

@@ -3,12 +3,14 @@ import Peers
 import Platform
 import Supervision
 
-/// `matriarch secret rotate` and `matriarch password rotate`.
+/// Implements `matriarch secret rotate` and `matriarch password rotate`, which replace the cluster secret or
+/// a role's password on all members.
 struct RotateCommand: Subcommand {
     let conversation: Conversation
 
-    /// How long standbys get to replay a replication password that is in force. A delayed
-    /// standby, or one that is being cloned, takes as long as it likes.
+    /// How long the command waits for the standbys to replay the change of the replication password, after
+    /// the change has taken effect on the primary. The wait is limited because a delayed standby, or a
+    /// standby that is being cloned, can take arbitrarily long.
     private static let replayTime = Duration.seconds(5)
 
     func run() -> ExitCode {

@@ -3,7 +3,8 @@ import Control
 import Postgres
 import Supervision
 
-/// `--at` and `--abort` of `matriarch switchover` and `matriarch restart`.
+/// Implements the flags `--at` and `--abort` of `matriarch switchover` and `matriarch restart`, which
+/// schedule and cancel those operations.
 struct ScheduleCommand: Subcommand {
     let conversation: Conversation
     private var kind: ScheduledCommand.Kind { invocation.entry.id == .restart ? .restart : .switchover }
@@ -51,7 +52,8 @@ struct ScheduleCommand: Subcommand {
         }
     }
 
-    /// Cancels the switchover that is under way, and otherwise the one that is scheduled.
+    /// Cancels the switchover that is in progress. If none is in progress, the function cancels the scheduled
+    /// switchover.
     func abortSwitchover() -> ExitCode {
         var waiting: ScheduledCommand?
         let code = ChangeCommand(conversation: conversation).run(closing: "No switchover is under way now") {
@@ -69,7 +71,9 @@ struct ScheduleCommand: Subcommand {
         return code
     }
 
-    /// The agent gets the time in seconds since 1970, as its time zone may be another.
+    /// Returns a client for the same command with `--at` set to `seconds`, or without `--at` if `seconds` is
+    /// nil. The time is sent as seconds since 1970, because the agent may use a different time zone than this
+    /// process.
     private func conversation(at seconds: Int64?) -> Conversation {
         var changed = invocation
         changed.arguments[.at] = seconds.map(String.init)

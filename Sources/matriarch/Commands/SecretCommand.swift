@@ -2,7 +2,7 @@ import Config
 import Control
 import Peers
 
-/// `matriarch secret create`.
+/// Implements `matriarch secret create`, which writes a new random cluster secret to a file.
 struct SecretCommand: Subcommand {
     let conversation: Conversation
     let configuration: Configuration

@@ -1,5 +1,6 @@
 import Control
 
+/// Implements `matriarch sessions`, which lists the primary's sessions with the clients' real addresses.
 struct SessionsCommand: Subcommand {
     let conversation: Conversation
 

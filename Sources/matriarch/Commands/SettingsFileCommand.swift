@@ -2,14 +2,17 @@ import Control
 import Platform
 import Supervision
 
-/// `matriarch config apply|export`.
+/// Implements `matriarch config apply` and `matriarch config export`, which load the cluster-wide settings
+/// from a file and print them as a file.
 struct SettingsFileCommand: Subcommand {
+    /// The result of `config apply`, as `--json` prints it.
     private struct Answer: Encodable {
         let verdict = CommandAnswer.Verdict.accepted
         let changed: Bool
         let differences: [SettingsFile.Difference]
         let lines: [String]
-        /// Nil if the agent is of an earlier release, which does not report it.
+        /// The names of the changed settings that need a restart of Postgres. It is nil if the agent is from
+        /// an earlier release that does not report them.
         let needsRestart: [String]?
 
         private enum CodingKeys: String, CodingKey {
@@ -38,7 +41,8 @@ struct SettingsFileCommand: Subcommand {
         return present.then { submit(wanted.differences(from: SettingsFile(values: $0))) }
     }
 
-    /// The difference travels as that of `config set` and `config reset` does.
+    /// Sends `differences` to the agent in the format of `config set` and `config reset`: a `KEY=VALUE` line
+    /// for each setting to set, and a line with only the key for each setting to reset.
     private func submit(_ differences: [SettingsFile.Difference]) -> ExitCode {
         if differences.isEmpty {
             return show([], restart: [], remarks: ["The cluster has these settings already"])

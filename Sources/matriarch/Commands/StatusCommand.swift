@@ -2,10 +2,11 @@ import Control
 import Platform
 import Supervision
 
-/// `matriarch status [NODE] [--watch] [--wide] [--check]`.
+/// Implements `matriarch status [NODE] [--watch] [--wide] [--check]`, which shows the state of the cluster
+/// and its members.
 struct StatusCommand: Subcommand {
     private static let interval = Duration.seconds(1)
-    /// `--watch` reports an agent that has been silent for this long.
+    /// How long `--watch` waits for the agent's reply before it reports that the agent is not answering.
     private static let silence = Duration.seconds(3)
     let conversation: Conversation
 
@@ -36,8 +37,9 @@ struct StatusCommand: Subcommand {
         return faults.isEmpty ? .done : .refused
     }
 
-    /// Has the members try their readiness. Nil when the agent can't do that: the status then decides alone,
-    /// or its request tells what is wrong.
+    /// Has the members run their readiness checks again for `--check`, and returns the results. Returns nil
+    /// if that request fails. The caller then relies on the status alone, and reports any error when it
+    /// requests the status.
     private func prove() -> [MemberCheck]? {
         var arguments = [Flag.round: "true"]
         arguments[.node] = node
@@ -57,7 +59,8 @@ struct StatusCommand: Subcommand {
         return MemberView(member: member, status: view).lines
     }
 
-    /// Prints one status after the other, for a file or a pipe.
+    /// Implements `--watch` for JSON output, a file or a pipe, by printing a complete new status every
+    /// second.
     private func repeatedly() -> ExitCode {
         while true {
             let code = show()
@@ -66,7 +69,8 @@ struct StatusCommand: Subcommand {
         }
     }
 
-    /// Redraws the status in place. While the agent is silent the last status stays, with its age.
+    /// Implements `--watch` on a terminal, by redrawing the status in place. While the agent does not answer,
+    /// the last status stays on the screen together with its age.
     private func watch() -> ExitCode {
         var last: (report: StatusReport, at: Instant)?
         StandardOutput.write(Screen.control("2J"))
@@ -74,7 +78,8 @@ struct StatusCommand: Subcommand {
             let screen = Screen.current
             let reply = conversation.ask(as: StatusReport.self, silence: Self.silence)
             if let report = reply.value { last = (report, BootClock.now()) }
-            // An answer that can't be read may be that of an agent which is being replaced.
+            // A reply that cannot be decoded does not end the loop, because it may come from an agent that is
+            // being replaced by another version.
             guard reply.json != nil || [.unreachable, .tryAgain].contains(reply.code) else {
                 return reply.failed()
             }
@@ -90,8 +95,8 @@ struct StatusCommand: Subcommand {
         }
     }
 
-    /// Draws over the old screen without flicker: each line clears its own rest, and the last clears all
-    /// below.
+    /// Draws `lines` over the previous content of the screen. To avoid flicker, the screen is not cleared
+    /// first. Instead, the rest of each line is erased, and finally everything below the last line.
     private func draw(_ lines: [String], _ screen: Screen) {
         let room = max(1, (StandardOutput.size?.rows ?? 24) - 1)
         let shown = lines.prefix(room).map { screen.cut($0) + Screen.control("K") + "\n" }.joined()

@@ -2,7 +2,7 @@ import Config
 import Control
 import Supervision
 
-/// `matriarch url`: where an application connects.
+/// Implements `matriarch url`, which prints the URL that an application uses to connect to the cluster.
 struct URLCommand: Subcommand {
     let conversation: Conversation
     let configuration: Configuration

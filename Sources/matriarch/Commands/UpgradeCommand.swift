@@ -3,15 +3,17 @@ import Platform
 import Postgres
 import Supervision
 
-/// `matriarch upgrade` and its subcommands. The cluster does the work, and the command follows it in the
+/// Implements `matriarch upgrade` and its subcommands `cancel`, `finish` and `rollback`, for major upgrades
+/// of PostgreSQL. The agents do the work. The command only submits the request and polls the cluster's
 /// status.
 struct UpgradeCommand: Subcommand {
     let conversation: Conversation
 
-    /// How long the command waits for an agent that does not answer, or for a cluster that should be ready.
+    /// How long the command waits for an agent that does not answer, or for the members to start after the
+    /// upgrade.
     private static let timeout = Duration.seconds(120)
 
-    /// Two values' keys in one JSON object.
+    /// Encodes two values as a single JSON object that has the keys of both.
     private struct Both<First: Encodable, Second: Encodable>: Encodable {
         let first: First
         let second: Second
@@ -73,9 +75,10 @@ struct UpgradeCommand: Subcommand {
         }
     }
 
-    /// Says what the command would do.
+    /// Sends the request as a dry run, prints the resulting plan, and asks for confirmation if `asks` is
+    /// true.
     ///
-    /// - Returns: nil when the command is to go on.
+    /// - Returns: The exit code if the command ends here, or nil if it should proceed.
     private func refusal(asks: Bool) -> ExitCode? {
         let (code, plan) = conversation.askForChange([.dryRun: "true"])
         guard let plan else { return code }
@@ -98,7 +101,10 @@ struct UpgradeCommand: Subcommand {
         }
     }
 
-    /// - Returns: the findings, unless there is an obstacle or an error.
+    /// Has the members check whether the upgrade is possible, and prints their findings.
+    ///
+    /// - Returns: The exit code and the members' report. The report is nil if the request failed, or if a
+    ///   finding blocks the upgrade.
     private func check(_ arguments: Arguments) -> (ExitCode, UpgradeReport?) {
         if arguments[.to] != nil {
             conversation.tell(
@@ -127,18 +133,21 @@ struct UpgradeCommand: Subcommand {
         return (fail(.refused, reason), nil)
     }
 
+    /// The state of a requested upgrade, cancellation, finish or rollback, as derived from the cluster's
+    /// status.
     enum Progress: Equatable {
-        /// This has no time limit.
+        /// The operation is in progress. The command waits in this state without a timeout.
         case working
-        /// The change is made, and members are starting.
+        /// The operation has been carried out, and the members are starting Postgres.
         case opening
         case done
         case failed(String)
-        /// The request was not committed.
+        /// The cluster never committed the request, because the Raft leader changed.
         case lost
     }
 
-    /// Makes the request, and tells each phase until `judge` finds it ended.
+    /// Submits the request, and then polls the status and prints each phase until the operation ends. `judge`
+    /// derives the operation's progress from each status.
     private func carryOut(
         _ arguments: Arguments, beside findings: UpgradeReport? = nil,
         judge: (StatusReport) -> Progress

@@ -1,6 +1,7 @@
 import Supervision
 
-/// `matriarch checks` for people: a line for each check, and below it the remedy of one that fails.
+/// Formats the human-readable output of `matriarch checks`. Each check gets one line, and a failing check is
+/// followed by its remedy.
 struct ChecksView {
     let checks: [MemberCheck]
     let screen: Screen

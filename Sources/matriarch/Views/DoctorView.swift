@@ -1,6 +1,7 @@
 import Supervision
 
-/// Shows the findings of `matriarch doctor`, the worst first, and sums up the checks that passed.
+/// Formats the output of `matriarch doctor`. The most severe findings come first, and the checks that passed
+/// are summarized in one line.
 struct DoctorView {
     let findings: [Finding]
     let screen: Screen
@@ -19,7 +20,8 @@ struct DoctorView {
         return lines.joined(separator: "\n") + "\n"
     }
 
-    /// The last line, and the reason why `doctor` exits with 1.
+    /// The last line of the output, which says how many problems need attention. It also serves as the error
+    /// message when `doctor` exits with 1.
     var verdict: String {
         let problems =
             switch problemCount {

@@ -1,7 +1,8 @@
 import Control
 import Supervision
 
-/// Shows events and stories of `matriarch events`.
+/// Formats the entries of `matriarch events`, which are single events and summaries of failovers and
+/// switchovers.
 struct EventsView {
     let screen: Screen
 

@@ -1,10 +1,10 @@
 import Supervision
 
-/// `matriarch explain` for people.
+/// Formats the human-readable output of `matriarch explain`.
 struct ExplainView {
     let told: Explanation
     let screen: Screen
-    /// The command named one member, which is then shown in full.
+    /// Whether the user named a single member. Only that member is then shown, in full detail.
     var isAboutOne = false
 
     var text: String {
@@ -61,7 +61,8 @@ struct ExplainView {
         return lines
     }
 
-    /// Names in one column, verdicts in the next, sentences below each other in the last.
+    /// Formats `rows` as a table of three columns: the name, the verdict, and the sentences. Each sentence
+    /// starts on a new line in the last column.
     private func rows(_ rows: [(name: String, verdict: String, sentences: [String])]) -> [String] {
         let names = rows.map(\.name.count).max() ?? 0
         let verdicts = rows.map { Screen.length(of: $0.verdict) }.max() ?? 0

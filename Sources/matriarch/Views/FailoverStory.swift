@@ -2,15 +2,17 @@ import Consensus
 import Control
 import Supervision
 
-/// Reports a switchover step by step, from one status after another.
+/// Turns a series of status reports into the progress messages that are printed during a change of primary.
 protocol SwitchoverStory {
     var isComplete: Bool { get }
     func opening() -> [String]
-    /// The lines that a newer status adds to the story.
+    /// Processes a new status report, and returns the lines to print for the steps that have happened since
+    /// the previous report.
     mutating func see(_ report: StatusReport) -> [String]
-    /// Whether the switchover has ended without its target becoming primary.
+    /// Returns whether `report` shows that the switchover has ended without its target becoming the primary.
     func wasAbandoned(_ report: StatusReport) -> Bool
-    /// The member whose slow work the story waits for, if any.
+    /// Returns a member that the switchover is waiting for and that is making progress with a slow operation,
+    /// such as WAL replay. Returns nil if there is no such member.
     func progressing(in report: StatusReport) -> StatusReport.Line?
 }
 
@@ -18,8 +20,11 @@ extension SwitchoverStory {
     func progressing(in report: StatusReport) -> StatusReport.Line? { report.progressing() }
 }
 
-/// Reports a switchover in the steps that people know from `fly postgres failover` and repmgr.
+/// Produces the progress messages of a switchover. The steps and their wording follow the output that users
+/// know from `fly postgres failover` and from repmgr.
 struct FailoverStory: SwitchoverStory {
+    /// The steps of a switchover, in order: the old primary stops, the target is promoted, the other standbys
+    /// follow the new primary, and all members become healthy.
     private enum Stage: Int {
         case stopping, promoting, following, healing, complete
     }
@@ -27,7 +32,8 @@ struct FailoverStory: SwitchoverStory {
     let old: String
     let target: String
     private let siblings: [String]
-    /// The members to wait for: those that were healthy before, the old primary and the target.
+    /// The names of the members that the command waits for: the old primary, the target, and all members that
+    /// were healthy before the switchover.
     private let awaited: Set<String>
     private let before: StatusReport
     private var stage = Stage.stopping
@@ -36,11 +42,15 @@ struct FailoverStory: SwitchoverStory {
     private let region: String?
     private var winner: String?
 
+    /// Prepares to report a switchover to the member `target`.
+    ///
     /// - Parameters:
-    ///   - before: the status when the command was given.
-    ///   - requested: the version of the document that holds the request, which may be gone before the first
-    ///     poll.
-    ///   - region: the region that the primary moves to, if any. Only a primary there ends the story.
+    ///   - before: The cluster's status at the start of the command.
+    ///   - requested: The version of the cluster document (the state that all agents share) that contains the
+    ///     switchover request. The version shows whether a status is newer than the request, even if the
+    ///     request was removed again before the first poll.
+    ///   - region: The region that the primary moves to, or nil if the region stays the same. A move is
+    ///     complete only when a primary in that region accepts writes.
     init(before: StatusReport, target: String, requested: Version, region: String? = nil) {
         self.before = before
         self.target = target
@@ -67,12 +77,14 @@ struct FailoverStory: SwitchoverStory {
             && report.term == before.term
     }
 
-    /// The old primary may need crash recovery and a rewind, and a sibling its replay.
+    /// Returns a member that is making progress with a slow operation, or nil if there is none. All awaited
+    /// members count, because the old primary may need crash recovery and pg_rewind, and another standby may
+    /// need time to replay WAL.
     func progressing(in report: StatusReport) -> StatusReport.Line? {
         report.progressing() ?? report.members.first { $0.isProgressing == true && awaited.contains($0.name) }
     }
 
-    /// The member that accepts writes in place of the old primary.
+    /// Returns the name of the new primary, or nil if no new primary accepts writes yet.
     private func successor(_ report: StatusReport) -> String? {
         guard report.writable, let primary = report.primary else { return nil }
         if let region { return report.region(of: primary) == region ? primary : nil }
@@ -117,8 +129,9 @@ struct FailoverStory: SwitchoverStory {
         return lines
     }
 
-    /// The last line of a successful switchover. It names the primary, and gives the write downtime that the
-    /// primary measured when it began to accept writes. The downtime is left out if `events` has none.
+    /// Returns the last line of output for a successful switchover. The line names the new primary, and gives
+    /// the write downtime that the primary measured when it began to accept writes. The downtime is left out
+    /// if `events` does not contain it.
     static func summary(primary: String, term: Term, events: [LoggedEvent]) -> String {
         let line = "\(primary) is now the primary."
         let opening = events.first { $0.isOf(.open) && $0.node == primary && $0.term == term }
@@ -161,13 +174,17 @@ struct FailoverStory: SwitchoverStory {
     }
 }
 
-/// Reports an automatic failover, whose single steps are in `matriarch events`.
+/// Produces the progress messages while the command waits for an automatic failover. It reports only what
+/// blocks the failover and the final result; `matriarch events` shows the individual steps.
 struct SurvivorStory: SwitchoverStory {
     let before: StatusReport
-    /// A forced failover has overridden what was in the way, though a status may still name it.
+    /// Whether the failover was forced. Obstacles are then not printed, because `--force` has overridden
+    /// them, even though a status may still list them.
     let isForced: Bool
     private(set) var isComplete = false
-    /// The obstacle that was reported last, without its numbers: a time in it grows with each status.
+    /// The most recently printed reason why the failover is blocked, with all digits removed. The digits are
+    /// ignored when reasons are compared, because a reason may contain an elapsed time that changes with
+    /// every status.
     private var obstacle: String?
 
     init(before: StatusReport, isForced: Bool = false) {
@@ -205,14 +222,14 @@ struct SurvivorStory: SwitchoverStory {
 }
 
 extension StatusReport {
-    /// The first thing that keeps clients from writing.
+    /// The first reason why clients cannot write, or nil if the status lists none.
     var blockage: Explanation.Blockage? { blockages?.first }
 }
 
-/// Says at intervals what a command is still waiting for.
+/// Produces a periodic "still waiting" message that says what a command is waiting for.
 struct WaitReminder {
     private static let interval: Int64 = 10
-    /// In seconds.
+    /// The command's timeout in seconds, which the message mentions.
     let timeout: Int64
     private var due = WaitReminder.interval
 

@@ -1,7 +1,8 @@
 import Platform
 import Supervision
 
-/// `matriarch status NODE` for people: all that the status has of one member, a fact on a line.
+/// Formats the human-readable output of `matriarch status NODE`. It shows everything that the status contains
+/// about one member, with one property on each line.
 struct MemberView {
     let member: StatusReport.Line
     let status: StatusView

@@ -1,6 +1,7 @@
 import Supervision
 
-/// Problems for people: each with its consequences and its remedy.
+/// Formats a list of the cluster's problems as text. Each problem is followed by its consequences and its
+/// remedy.
 struct ProblemsView {
     let problems: [Problem]
     let screen: Screen

@@ -1,8 +1,12 @@
-/// What `--json` prints for a command whose result is a few words. Scripts rely on the keys.
+/// The JSON object that `--json` prints for a command whose result consists of a few strings, such as `user
+/// create` or `url`. Scripts rely on the names of the keys.
 struct Receipt: Encodable {
     private let fields: [String: String]
 
-    /// - Parameter password: only one that the command made up.
+    /// Returns the result of a command that has created or dropped the user `name`.
+    ///
+    /// - Parameter password: The password, if the command generated it. A password that the user supplied is
+    ///   never printed.
     static func user(_ name: String, password: String? = nil) -> Receipt {
         var fields = ["username": name]
         fields["password"] = password
@@ -11,7 +15,9 @@ struct Receipt: Encodable {
 
     static func database(_ name: String) -> Receipt { Receipt(fields: ["name": name]) }
 
-    /// - Parameter name: of both the role and the database.
+    /// Returns the result of `matriarch attach`.
+    ///
+    /// - Parameter name: The name of both the application's role and its database.
     static func attached(app: String, name: String, password: String, url: String) -> Receipt {
         Receipt(
             fields: [

@@ -1,11 +1,12 @@
 import Consensus
 import Supervision
 
-/// Reports a region move step by step, from one status after another.
+/// Turns a series of status reports into the progress messages of `matriarch region move`.
 struct RegionStory: SwitchoverStory {
     let region: String
     let target: String
-    /// The version of the document that holds the request. A status of an older version is ignored.
+    /// The version of the cluster document (the state that all agents share) that contains the request to
+    /// move. A status that is based on an older version is ignored.
     let requested: Version
     private var told: Set<String> = []
 
@@ -25,7 +26,8 @@ struct RegionStory: SwitchoverStory {
         ]
     }
 
-    /// Each step is told once, in its order.
+    /// Processes a new status report, and returns one line for each step of the move that has newly been
+    /// reached. Each step is reported only once.
     mutating func see(_ report: StatusReport) -> [String] {
         guard report.knows(requested) else { return [] }
         let here = report.members.filter { $0.region == region }
@@ -62,18 +64,20 @@ struct RegionStory: SwitchoverStory {
 }
 
 extension StatusReport {
-    /// Whether the status is based on this version of the document or a newer one.
+    /// Returns whether this status is based on the version `requested` of the cluster document, or on a newer
+    /// version.
     func knows(_ requested: Version) -> Bool { document.map { $0 >= requested } ?? false }
 
     func region(of member: String?) -> String? { members.first { $0.name == member }?.region }
 
-    /// Whether the primary is in the region and the move is complete. Synchronous standbys may still be
-    /// elsewhere.
+    /// Returns whether a move to `region` is complete: the primary is in that region and accepts writes, and
+    /// no switchover is in progress. The synchronous standbys may still be in another region.
     func isLed(from region: String) -> Bool {
         primaryRegion == region && self.region(of: primary) == region && switchoverTo == nil && writable
     }
 
-    /// Whether a primary in another region accepts writes and no move is under way.
+    /// Returns whether a primary outside `region` accepts writes while no switchover or region move is in
+    /// progress.
     func isLed(outside region: String) -> Bool {
         primaryRegion != region && switchoverTo == nil && writable
     }

@@ -1,14 +1,16 @@
 import Control
 import Supervision
 
-/// What a rotation prints. With `--json` it has the keys of a `CommandAnswer`, and its own.
+/// The output of `matriarch secret rotate` and `matriarch password rotate`. With `--json`, the output has the
+/// keys of a `CommandAnswer`, plus `file`, `fingerprint` and `away`.
 struct RotationStory: Encodable {
     private let verdict = CommandAnswer.Verdict.accepted
     private(set) var lines: [String]
-    /// The file on this node that has the secret or the password.
+    /// The path of the file on this node that contains the secret or the password. It is nil on a node that
+    /// has no cluster secret.
     private let file: String?
     private let fingerprint: String?
-    /// The members that get the change when they return.
+    /// The names of the unreachable members, which receive the new secret or password when they return.
     private let away: [String]
 
     private init(_ lines: [String], _ progress: RotationProgress, away: [String]) {

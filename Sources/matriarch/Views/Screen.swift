@@ -1,8 +1,10 @@
 import Config
 import Platform
 
-/// Where an answer is shown: how wide it may be, and whether colours are understood there.
+/// The width and colour support of the terminal or file that output goes to, with functions that colour,
+/// truncate and wrap text to suit it.
 struct Screen {
+    /// A text style. The raw value is the end of the style's ANSI escape sequence.
     enum Colour: String {
         case good = "32m"
         case warning = "33m"
@@ -12,10 +14,11 @@ struct Screen {
     }
 
     let hasColours: Bool
-    /// The width in characters; nil when lines may have any length.
+    /// The width of the terminal in characters, or nil if lines may have any length.
     let width: Int?
 
-    /// The program's standard output. It has colours only on a terminal, and not with `NO_COLOR`.
+    /// The properties of the program's standard output. Colours are used only on a terminal, and not if
+    /// `NO_COLOR` is set or `TERM` is `dumb`.
     static var current: Screen {
         let environment = ChildProcess.ownEnvironment
         let isPlain = environment["NO_COLOR"]?.isEmpty == false || environment["TERM"] == "dumb"
@@ -26,14 +29,15 @@ struct Screen {
         hasColours ? Screen.control(colour.rawValue) + text + Screen.plain : text
     }
 
-    /// Control sequences for the terminal, each given without its introducer.
+    /// Returns the ANSI escape sequences for `codes`. Each code is given without the leading `ESC [`.
     static func control(_ codes: String...) -> String {
         codes.map { "\(StandardOutput.escape)[\($0)" }.joined()
     }
 
     private static let plain = control("0m")
 
-    /// The line as far as it fits; escapes take no room.
+    /// Returns `line` truncated to the screen's width, ending in an ellipsis if it was too long. ANSI escape
+    /// sequences do not count towards the width.
     func cut(_ line: String) -> String {
         guard let width, Screen.length(of: line) > width else { return line }
         var (kept, count, isEscape) = ("", 0, false)
@@ -59,7 +63,8 @@ struct Screen {
         return count
     }
 
-    /// Wraps a sentence behind a heading, with a hanging indent.
+    /// Returns `heading` followed by `text`, wrapped to the screen's width. Continuation lines are indented
+    /// by the width of the heading.
     func hang(_ text: String, behind heading: String) -> [String] {
         let (text, indent) = (StandardOutput.visible(text), Screen.length(of: heading))
         guard let width, width > indent + Screen.narrowest else { return [heading + text] }
@@ -68,6 +73,7 @@ struct Screen {
         return lines.enumerated().map { ($0 == 0 ? heading : blank) + $1 }
     }
 
-    /// Text is not wrapped into a column narrower than this.
+    /// The minimum width for wrapped text, in characters. If a heading leaves no more room than this, the
+    /// text is not wrapped.
     private static let narrowest = 20
 }

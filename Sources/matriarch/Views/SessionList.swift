@@ -1,12 +1,16 @@
 import Control
 import Platform
 
-/// The primary's sessions, joined with what the proxies know of them: the output of `matriarch sessions`.
+/// The output of `matriarch sessions`. It joins the primary's list of sessions with the proxies' lists of
+/// clients, to find each client's real address.
 struct SessionList: Encodable, Equatable {
+    /// How a client reached Postgres: through a proxy, directly over TCP, or through Postgres' own Unix
+    /// socket.
     enum Way: String, Encodable {
         case proxy, direct, socket, unknown
     }
 
+    /// One session, as a row of the output.
     struct Line: Encodable, Equatable {
         let pid: Int32
         let user: String
@@ -15,7 +19,8 @@ struct SessionList: Encodable, Equatable {
         let state: String
         let tls: Bool
         var way = Way.unknown
-        /// Nil on a unix socket, and when it is not known.
+        /// The client's real IP address. It is nil if the client uses a Unix socket, or if the address is
+        /// unknown.
         var address: String?
         var port: UInt16?
         var node: String?
@@ -31,11 +36,12 @@ struct SessionList: Encodable, Equatable {
 
     let primary: String
     let sessions: [Line]
-    /// The members whose proxies gave no list, each with the reason.
+    /// The members whose proxies did not list their clients. Each member's name is mapped to the reason.
     let unanswered: [String: String]
 
-    /// Lists only the sessions that Postgres had both before and after the proxies were asked. Any other
-    /// may be missing from their lists, and look like a direct one.
+    /// Joins the pages that the agents have sent. A session is included only if Postgres listed it both
+    /// before and after the proxies were queried. Any other session may be missing from the proxies' lists,
+    /// and would wrongly appear as a direct connection.
     init(_ pages: [SessionPage]) {
         let earlier = pages.filter { !$0.isSecondLook }
         let before = Set(earlier.flatMap(\.backends).map(\.pid))
@@ -69,7 +75,10 @@ struct SessionList: Encodable, Equatable {
         return line
     }
 
-    /// Aliases lie in 127.128.0.0/9. A member with a name or a loopback address may come from any address.
+    /// Returns whether a session that Postgres sees at the address `seen` may have come through a proxy. A
+    /// proxy connects to its local Postgres from an alias address in 127.128.0.0/9. The address may also
+    /// belong to one of `silentHosts`, the members whose proxies did not answer. If such a member is
+    /// configured with a host name or a loopback address, its proxy may connect from any address.
     private static func mayBeProxy(_ seen: SocketAddress, _ silentHosts: [String]) -> Bool {
         if case .ipv4(let bytes, _) = seen, bytes[0] == 127, bytes[1] >= 128 { return true }
         return silentHosts.contains { host in

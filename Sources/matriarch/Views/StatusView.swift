@@ -2,14 +2,17 @@ import Control
 import Platform
 import Supervision
 
-/// `matriarch status` for people: the cluster in a few lines, then one line per member.
+/// Formats the human-readable output of `matriarch status`: a few lines about the cluster, followed by a
+/// table with one line for each member.
 struct StatusView {
     let report: StatusReport
     let screen: Screen
-    /// Adds `wideColumns`, and keeps every column however narrow the screen is.
+    /// Whether `--wide` was given. The table then also has the `wideColumns`, and keeps all columns even on a
+    /// narrow screen.
     var isWide = false
 
-    /// What is shown of each member. Where the screen is too narrow the columns go whose `worth` is least.
+    /// One column of the table of members. If the screen is too narrow, the columns with the lowest `worth`
+    /// are dropped first.
     private struct Column: Sendable {
         let title: String
         let worth: Int
@@ -28,7 +31,8 @@ struct StatusView {
         Column(title: "TIMELINE", worth: 3) { line, _ in line.timeline.map(String.init) ?? "-" },
         Column(title: "VERSION", worth: 2) { line, _ in line.version ?? "-" },
         Column(title: "CREATED", worth: 1) { line, view in
-            // A terminal shows only the day; a script gets the whole time.
+            // On a terminal, the column shows only the date, to save space. Output to a pipe or file has the
+            // full timestamp.
             line.created.map { view.screen.width == nil ? $0 : String($0.prefix(10)) } ?? "-"
         },
         Column(title: "UPDATED", worth: 6) { line, view in view.updated(line) },
@@ -116,7 +120,8 @@ struct StatusView {
         var lines = [table[0]]
         var next = 1
         for group in groups {
-            // Scripts count on a line for each member and nothing between them.
+            // Regions are separated by an empty line only on a terminal, because scripts expect one line for
+            // each member and nothing in between.
             if next > 1, screen.width != nil { lines.append("") }
             lines += table[next..<next + group.count]
             next += group.count
@@ -128,7 +133,8 @@ struct StatusView {
         TextTable.lines([columns.map(\.title)] + members.map { line in columns.map { $0.cell(line, self) } })
     }
 
-    /// The primary's region first.
+    /// The names of the cluster's regions. The primary's region comes first, and the others follow in
+    /// alphabetical order.
     private var regions: [String] {
         let others = Set(report.members.map(\.region)).subtracting([report.primaryRegion ?? ""]).sorted()
         return [report.primaryRegion ?? ""] + others
@@ -141,7 +147,8 @@ struct StatusView {
         return "  \(member.name): streams from \(upstream)"
     }
 
-    /// In the words of `sync_state` in `pg_stat_replication`.
+    /// Returns `quorum` for a synchronous standby and `async` for any other standby, like the column
+    /// `sync_state` of `pg_stat_replication`. Returns `-` for a member that is not a standby.
     func syncState(_ member: StatusReport.Line) -> String {
         if report.synchronous.need > 0, report.synchronous.standbys.contains(member.name) { return "quorum" }
         return member.role == .replica ? "async" : "-"

@@ -1,6 +1,7 @@
 import Platform
 
-/// Rows in columns as wide as their widest cell, two spaces apart.
+/// Formats rows of text as a table. Each column is as wide as its widest cell, and the columns are separated
+/// by two spaces.
 enum TextTable {
     static func lines(_ rows: [[String]]) -> [String] {
         let rows = rows.map { $0.map { StandardOutput.visible($0) } }
