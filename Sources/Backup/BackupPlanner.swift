@@ -1,15 +1,19 @@
 public import Postgres
 public import Supervision
 
+/// Computes when the schedule calls for the next backup, and whether a backup is overdue. All times are in
+/// seconds since 1970.
 extension BackupSchedule {
-    /// Clocks of members differ by less. A backup from further in the future says nothing of what is due.
+    /// The largest difference between the members' clocks that is tolerated, in seconds. The schedule ignores
+    /// a backup that is dated further in the future than this, because that backup's date is wrong.
     private static let clockTolerance: Int64 = 600
     private static let day: Int64 = 86400
 
-    /// False when the operator takes all backups by command.
+    /// Whether any backups are scheduled. It is false when the operator takes all backups manually.
     var isAutomatic: Bool { fullSeconds > 0 || differentialSeconds > 0 }
 
-    /// The next backup by the calendar. Its time has passed when it is due.
+    /// Returns the type and time of the next scheduled backup, or nil if no backups are scheduled. The backup
+    /// is due if the returned time is not after `now`.
     public func next(after catalog: BackupCatalog, at now: Int64) -> (kind: BackupCatalog.Kind, time: Int64)?
     {
         guard isAutomatic else { return nil }
@@ -18,7 +22,7 @@ extension BackupSchedule {
         else {
             return (.full, now)
         }
-        // An incremental backup is the operator's own addition, and puts off nothing.
+        // Incremental backups are only taken manually, and do not postpone a scheduled backup.
         let last = past.last { $0.kind != .incremental } ?? full
         let nextFull = time(after: full.began, every: fullSeconds)
         let nextDifferential = time(after: last.began, every: differentialSeconds)
@@ -28,13 +32,15 @@ extension BackupSchedule {
     private func time(after began: Int64, every interval: Int64) -> Int64 {
         guard interval > 0 else { return .max }
         guard let minuteOfDay, interval % Self.day == 0 else { return began + interval }
-        // The primary's clock may be a little ahead of the one that dated the backup.
+        // The backup's start time may come from a clock that is slightly behind the primary's. Adding 60 s
+        // keeps such a backup from counting as the previous day's.
         let late = (began + 60 - Int64(minuteOfDay) * 60) % Self.day
         return began + 60 - late + interval
     }
 
-    /// Says which backup is older than the schedule allows: by half its interval, and at least an hour. The
-    /// text stays the same while that lasts.
+    /// Returns a message that names the overdue backup, or nil if no backup is overdue. A backup is overdue
+    /// when it is late by more than half its interval, and by more than an hour. The message does not change
+    /// while the same backup stays overdue.
     public func overdue(_ record: BackupRecord, at now: Int64) -> String? {
         let shortest: Int64 = [fullSeconds, differentialSeconds].filter { $0 > 0 }.min() ?? 0
         let limits: [(String, BackupRecord.Backup?, Int64)] = [
@@ -49,16 +55,20 @@ extension BackupSchedule {
     }
 }
 
-/// Decides which backup a primary takes by itself. It remembers only its attempts.
+/// Decides which backup the primary should start automatically. The decision is based on the repository's
+/// catalog. The planner itself stores only the results of its recent attempts, so that it can delay retries.
 public struct BackupPlanner: Sendable {
+    /// A backup that should start now, with the reason for it.
     public struct Due: Hashable, Sendable {
         public var kind: BackupCatalog.Kind
         public var reason: String
-        /// It was not asked for by the calendar.
+        /// Whether the backup repairs a problem, such as a failed backup or a gap in the WAL archive. It is
+        /// false for a scheduled backup.
         public var isRepair = true
     }
 
-    /// Now, in seconds: by the wall clock for the calendar, and by a clock that never jumps for pauses.
+    /// The current time in seconds, on two clocks. The wall clock (`wall`) is used for the schedule, and a
+    /// monotonic clock (`steady`) is used for the delays between retries.
     public struct Moment: Sendable {
         let wall: Int64
         let steady: Int64
@@ -69,10 +79,11 @@ public struct BackupPlanner: Sendable {
     private static let firstPause: Int64 = 10
     private static let longestPause: Int64 = 3600
 
-    /// The kind of the last backup, if that failed.
+    /// The type of the last backup if that backup failed and must be retried; otherwise nil.
     private var owed: BackupCatalog.Kind?
     private var failures = 0
-    /// Repairs that followed each other closely, as they do when the repository keeps losing WAL.
+    /// The number of unscheduled repair backups that followed each other closely, which happens when the
+    /// repository keeps losing WAL. Each one lengthens the delay before the next backup.
     private var repairs = 0
     private var lastRepair: Int64?
     private var pausedUntil = Int64.min
@@ -105,12 +116,14 @@ public struct BackupPlanner: Sendable {
 
     public mutating func forgetPause() { (failures, pausedUntil) = (0, .min) }
 
-    /// The pause after one more attempt than `count` has failed.
+    /// Returns the delay in seconds before the next retry, given the number of failures before the latest
+    /// one. The delay doubles with each failure, up to `longestPause`.
     public static func pause(after count: Int) -> Int64 { min(firstPause << min(count, 16), longestPause) }
 }
 
 extension BackupCatalog {
-    /// Why no restore reaches the present, although there are backups.
+    /// A message that explains why the cluster cannot be restored up to the present, although backups exist;
+    /// nil if it can be, or if there are no backups.
     public var failure: String? {
         if let openGap { return openGap.description }
         guard newest == nil, let last = backups.last else { return nil }
@@ -118,7 +131,8 @@ extension BackupCatalog {
             + "history. A new backup is needed"
     }
 
-    /// Says that the newest backup has damaged pages, and what is left.
+    /// A message that says that the newest backup contains damaged pages, and names the newest undamaged
+    /// backup; nil if the newest backup is undamaged.
     public var damage: String? {
         guard let newest, newest.hasErrors else { return nil }
         let sound = backups.last { !$0.hasErrors }.map {
@@ -128,13 +142,15 @@ extension BackupCatalog {
             + (sound ?? "there is no backup without damage")
     }
 
-    /// The summary for the document, without what the catalog can't know.
+    /// A summary of this catalog, to be stored in the cluster's shared state. Fields that the catalog cannot
+    /// know, such as the error of the last backup, are left empty.
     public var record: BackupRecord {
         var record = BackupRecord()
         record.foreignTimelines =
             foreignTimelines.isEmpty ? nil : foreignTimelines.suffix(BackupRecord.mostForeign)
         record.newest = newest.map { .init(label: $0.label, ended: $0.ended) }
-        // Later backups build on a full one also when its own WAL is gone.
+        // The newest full backup counts even if its own WAL is missing, because later backups still build on
+        // its files.
         record.newestFull = backups.last { $0.kind == .full }.map { .init(label: $0.label, ended: $0.ended) }
         (record.restorableFrom, record.gap, record.damage) = (spans.first?.from.time, failure, damage)
         record.broken = brokenLabels

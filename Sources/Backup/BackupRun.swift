@@ -2,36 +2,37 @@ internal import Platform
 public import Postgres
 public import Supervision
 
-/// How far a backup has got, as the primary tells whoever waits for it.
+/// The progress of a backup, which the primary reports to the command that waits for the backup.
 public struct BackupProgress: Hashable, Codable, Sendable {
     public enum Stage: String, Hashable, Codable, Sendable {
-        /// No member is the open primary.
+        /// No member is currently a primary that accepts writes.
         case withoutPrimary = "without_primary"
-        /// Another backup is running.
+        /// The backup waits, because another backup is running.
         case queued = "queued"
         case starting = "starting"
         case copying = "copying"
-        /// The files are copied, and the backup's WAL is being archived.
+        /// All files have been copied, and the backup's WAL is being archived.
         case finishing = "finishing"
         case done = "done"
         case failed = "failed"
     }
 
     public var stage: Stage
-    /// The member that takes the backup.
+    /// The name of the member that takes the backup.
     public var member: String?
-    /// Of the bytes that have to be copied.
+    /// The percentage of the backup's bytes that has been copied so far.
     public var percent = 0
     public var label: String?
-    /// What the catalog says of the finished backup.
+    /// The repository catalog's entry for the finished backup; nil until the backup is done.
     public var backup: BackupCatalog.Backup?
     public var failure: String?
-    /// The label of the backup that the same command took in the second repository.
+    /// The label of the backup that the same command took in the cluster's second repository; nil if it took
+    /// none there.
     public var second: String?
 
     public init(_ stage: Stage) { self.stage = stage }
 
-    /// Takes a line that pgBackRest logs at the level `detail`.
+    /// Updates the progress from one line that pgBackRest has logged at the level `detail`.
     mutating func take(_ line: String) {
         let text = line.drop { $0 != ":" }.dropFirst(2)
         if text.hasPrefix("backup start archive") {
@@ -49,13 +50,14 @@ public struct BackupProgress: Hashable, Codable, Sendable {
     }
 }
 
-/// One backup of the local primary, and the expiry that follows it. Both block.
+/// Runs pgBackRest to take one backup of the local primary, and to expire old backups afterwards. Both
+/// operations block the calling thread.
 public struct BackupRun: Sendable {
     let policy: BackupPolicy
     let instance: PostgresInstance
     let rank: RepositoryRank
 
-    /// The agent needs a moment to bring a new policy into force.
+    /// How long a backup waits for the agent to apply a newly configured backup policy to Postgres.
     private static let settlingTime = Duration.seconds(30)
 
     public init(_ policy: BackupPolicy, _ instance: PostgresInstance, rank: RepositoryRank = .first) {
@@ -64,14 +66,18 @@ public struct BackupRun: Sendable {
 
     private var tool: PgBackRest { PgBackRest(instance, stanza: policy.repository.stanza, rank: rank) }
 
-    /// - Returns: the label of the backup. It is a full one if there was none to build on.
+    /// Takes a backup of the given type. pgBackRest takes a full backup instead if there is no earlier backup
+    /// to build on.
+    ///
+    /// - Returns: The label of the new backup.
     public func take(
         _ kind: BackupCatalog.Kind, isWanted: () -> Bool, onProgress: @escaping (BackupProgress) -> Void
     ) throws(BackupError) -> String {
         try awaitArchiving(by: tool, isWanted: isWanted)
         try recordTimeline(isWanted)
         var progress = BackupProgress(.starting)
-        // The standard output has a line for each file, so errors are taken from the other one.
+        // pgBackRest writes a line for every file to standard output, so errors are sent to standard error,
+        // where they are easy to find.
         let arguments = ["--type=\(kind.rawValue)", "--log-level-console=detail", "--log-level-stderr=error"]
         try tool.run(arguments + ["--no-expire-auto", "backup"], within: nil, isWanted: isWanted) { line in
             if line.prefix(12).contains("WARN:"), line.contains(" page"),
@@ -89,23 +95,26 @@ public struct BackupRun: Sendable {
         return label
     }
 
-    /// Removes the backups and the WAL that `--keep` does not ask for. pgBackRest is given a number of
-    /// backups, so that it reads no clock.
+    /// Removes the backups and WAL that are older than the retention period (`--keep`). pgBackRest is given
+    /// the number of full backups to keep, not a time, so that a wrong local clock cannot make it delete
+    /// backups.
     ///
     /// - Parameters:
-    ///   - now: a time that the majority has agreed with.
-    ///   - broken: see `BackupRecord.broken`.
+    ///   - now: The current time in seconds since 1970, confirmed by the clocks of a majority of the members.
+    ///   - broken: The labels of the backups in which a restore test found missing or damaged files.
     public func expire(at now: Int64, broken: [String], isWanted: () -> Bool) throws(BackupError) {
         let info = try tool.run(["info", "--output=json"], within: .seconds(120), isWanted: isWanted)
         let retention = try Retention(parsing: info, broken: broken)
-        // With its highest number, pgBackRest removes only what interrupted backups and expiries have left.
+        // 9,999,999 is the highest count that pgBackRest accepts. With it, pgBackRest removes only the
+        // leftovers of interrupted backups and expiries.
         let count = retention.fullBackupsToKeep(days: policy.schedule.retentionDays, at: now) ?? 9_999_999
         let words = ["--repo1-retention-full-type=count", "--repo1-retention-full=\(count)", "expire"]
         let lenience = retention.hasDamage ? try tool.optionsToAcceptDamage() : []
         try tool.run(lenience + words, within: nil, isWanted: isWanted)
     }
 
-    /// pgBackRest refuses a server whose last checkpoint is older than its promotion.
+    /// Runs a checkpoint if none has completed on the current timeline. pgBackRest refuses to back up a
+    /// server whose last checkpoint is older than its promotion.
     private func recordTimeline(_ isWanted: () -> Bool) throws(BackupError) {
         let isRecorded = """
             select lpad(to_hex(timeline_id), 8, '0') = lower(left(pg_walfile_name(pg_current_wal_lsn()), 8))

@@ -1,26 +1,29 @@
 internal import Postgres
 
-/// Decides which backups of a repository expire (docs/internals/backup.md: Expiry).
+/// Decides how many full backups a repository must keep when old backups are expired
+/// (docs/internals/backup.md: Expiry).
 struct Retention {
 
-    /// Oldest first. pgBackRest counts those of all versions, also the ones that a catalog leaves out.
+    /// All backups in the repository, oldest first. pgBackRest's retention counts the backups of all major
+    /// versions, so this list includes backups that a `BackupCatalog` leaves out.
     private let backup: [StanzaInfo.Backup]
 
     private let broken: [String]
 
-    /// Reads `pgbackrest info --output=json`.
+    /// Parses the output of `pgbackrest info --output=json`.
     ///
-    /// - Parameter broken: see `BackupRecord.broken`.
+    /// - Parameter broken: The labels of the backups in which a restore test found missing or damaged files.
     init(parsing json: String, broken: [String]) throws(BackupError) {
         (backup, self.broken) = (try StanzaInfo.all(parsing: json).flatMap(\.backup), broken)
     }
 
     var hasDamage: Bool { backup.contains { $0.error == true } }
 
-    /// A restore to the first moment that is kept needs a full backup from before it. The newest backup
-    /// without damaged pages stays too. A broken backup counts for neither.
+    /// Returns the number of full backups to keep, or nil if all backups must be kept.
     ///
-    /// - Returns: nil when all stay.
+    /// A restore to the start of the retention period (`days`) needs a full backup from before that time, so
+    /// that backup is kept. The newest backup without damaged pages is kept too. A backup that is listed in
+    /// `broken` does not count for either purpose.
     func fullBackupsToKeep(days: Int, at now: Int64) -> Int? {
         let fulls = backup.filter { $0.type == .full }
         let limit = now - Int64(days) * 86400

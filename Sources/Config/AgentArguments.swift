@@ -1,21 +1,25 @@
-/// What the command line of `matriarchd` asks for.
+/// The parsed command line of the agent, `matriarchd`.
 public struct AgentArguments: Hashable, Sendable {
+    /// The mode in which `matriarchd` was asked to run.
     public enum Action: Hashable, Sendable {
         case run
         case checkConfiguration
         case describeConfiguration
         case help
         case version
-        /// Read the settings, then become the guard or the proxy: so systemd starts them.
+        /// `matriarchd` reads the settings, and then replaces itself with `matriarch-guard` (or, for
+        /// `runProxy`, with `matriarch-proxy`). The systemd units start these two programs in this way.
         case runGuard
         case runProxy
-        /// Prepare this data directory for a cluster that this node bootstraps or joins.
+        /// `matriarchd` prepares the existing data directory at this path for a cluster that this node will
+        /// create or join.
         case adopt(String)
-        /// Make a plain Postgres of this node's data, while no agent runs.
+        /// `matriarchd` converts this node's data directory to a plain Postgres without Matriarch. No agent
+        /// may be running.
         case release
     }
 
-    /// What `matriarch adopt` and `matriarch release` pass on.
+    /// A flag that `matriarch adopt` or `matriarch release` passes on to `matriarchd`.
     public enum Modifier: String, Hashable, Sendable {
         case check = "--check"
         case stop = "--stop"
@@ -23,7 +27,7 @@ public struct AgentArguments: Hashable, Sendable {
     }
 
     public private(set) var action = Action.run
-    /// Nil: the standard path.
+    /// The path of the configuration file (`--config`); nil to use the default path.
     public private(set) var path: String?
     public private(set) var flags: [SettingFlag] = []
     public private(set) var modifiers: Set<Modifier> = []
@@ -36,8 +40,11 @@ public struct AgentArguments: Hashable, Sendable {
         ("--release", .release),
     ]
 
-    /// - Parameter arguments: without the program's own name.
-    /// - Throws: the first word that is no flag or lacks its value; exit 78 as for every other wrong setting.
+    /// Parses the command line.
+    ///
+    /// - Parameter arguments: The arguments, without the program's name.
+    /// - Throws: An error for the first argument that is not a known flag or that lacks its value. As with
+    ///   any other invalid setting, the program then exits with code 78.
     public init(_ arguments: [String]) throws(ConfigurationError) {
         var rest = arguments[...]
         while let word = rest.popFirst() {
@@ -93,7 +100,8 @@ public struct AgentArguments: Hashable, Sendable {
         return ConfigurationError(at: .flag(name), "no such flag\(advice)")
     }
 
-    /// What there is besides the settings, for the help and the manual page.
+    /// The usage and description of each command-line option, for `--help` and the man page. The flags for
+    /// individual settings are covered by a single entry.
     public static let options = [
         ("--config FILE", "the configuration file (default: \(ConfigurationSources.standardPath))"),
         ("--check-config", "validate all settings and print the timeouts; exit code 78 if one is invalid"),

@@ -1,16 +1,19 @@
-/// The settings that an agent runs with, as a file for the next agent and for `--check-config`.
+/// Saves the settings that the agent is running with to a file, and reads them back. The next agent process
+/// and `--check-config` use that file to find out which settings have changed.
 extension Configuration {
     public var recordPath: String { runtimeDirectory + "/settings" }
 
-    /// A line for each setting: its key, `set` or `default`, and its value. No value has a line break.
+    /// The contents of the file. Each setting has one line with its key, the word `set` or `default`, and its
+    /// value. A value never contains a line break.
     public var record: String {
-        // Every user may read the file.
+        // `standby_source` is left out, because every user of the machine can read the file.
         Setting.all.filter { $0.key != "standby_source" }
             .map { "\($0.key) \(isSet($0.key) ? "set" : "default") \($0.text(in: self))\n" }.joined()
     }
 
-    /// This configuration with the values of a record. One of another release may have lines that this one
-    /// does not understand, which are skipped.
+    /// Returns a copy of this configuration with the values from `record`, the contents of a saved file.
+    /// Lines that cannot be parsed are skipped, because another release of Matriarch may have written the
+    /// file.
     public func withValues(ofRecord record: String) -> Configuration {
         var result = self
         for line in record.split(separator: "\n") {

@@ -1,12 +1,17 @@
+/// Checks that the lease (`lease_duration`), which is the primary's time-limited permission to accept writes,
+/// is long enough for this node's Linux watchdog device.
 extension Configuration {
-    /// The shortest lease with which the guard can keep this node's watchdog fed; nil without one. It has
-    /// room for the kill margin, a heartbeat and a round trip (docs/internals/guard.md: The watchdog).
+    /// The shortest lease with which `matriarch-guard` can keep feeding this node's watchdog; nil if the node
+    /// uses no watchdog. The value is the watchdog's timeout plus room for a heartbeat, a network round trip,
+    /// and the margin by which the guard kills Postgres before the lease expires (docs/internals/guard.md:
+    /// The watchdog).
     public var leastLease: Duration? {
         guard watchdogDevice != nil, nodeKind == .data else { return nil }
         return watchdogTimeout + .seconds(2 + watchdogTimeout.components.seconds / 8)
     }
 
-    /// Why this node could not be the primary with that lease; nil when it could.
+    /// Returns an error message if `lease` is too short for this node's watchdog, so that the node could not
+    /// be the primary. Returns nil if the lease is long enough.
     public func refusal(ofLease lease: Duration) -> String? {
         guard let leastLease, lease < leastLease else { return nil }
         return

@@ -1,15 +1,17 @@
 public import Consensus
 
-/// Every setting of one node, checked and ready to use; the declarations are in `Setting.all`.
+/// The parsed and validated settings of one node. Each setting is declared and documented in `Setting.all`.
 ///
-/// The initial values here are the defaults of the manual. A value that depends on the machine gets its
-/// default in `init(machine:)`, one that depends on another setting when all sources were read.
+/// The initial values of the properties are the documented defaults. A default that depends on the machine is
+/// set in `init(machine:)`. A default that depends on another setting is set after the file, the environment
+/// and the flags have all been read.
 public struct Configuration: Hashable, Sendable {
-    // The cluster
+    // Settings that concern the whole cluster.
     public var clusterName = "main"
     public var primaryRegion = ""
     public var peers: [PeerAddress] = []
-    /// Nil: this node only ever joins an existing cluster.
+    /// The number of members that must find each other before they create a new cluster. If nil, this node
+    /// never creates a cluster, and only joins an existing one.
     public var bootstrapExpect: Int?
     public var standbySource: SourceAddress?
     public var standbySourcePasswordFile: String?
@@ -24,119 +26,133 @@ public struct Configuration: Hashable, Sendable {
     public var tuning = TuningMode.auto
     public var proxySessions = SessionMode.close
     public var proxyTLS = ProxyTLSMode.terminate
-    /// In per cent; nil is off.
+    /// The disk usage, in percent, at which the cluster becomes read-only; nil if this protection is off.
     public var diskReadOnlyAt: Int? = 95
 
-    // This node
+    // Settings that concern only this node.
     public var nodeName = ""
     public var nodeAddress = ""
     public var region = "default"
     public var zone: String?
     public var nodeKind = NodeKind.data
     public var tags: [String] = []
-    /// By the tag `delay`.
+    /// The delay with which this node replays WAL, as set by the tag `delay`; nil if the node has no such
+    /// tag.
     public var replayDelay: Duration? { Tag.delay(in: tags) }
     public var dataDirectory = "/var/lib/matriarch/postgres"
-    /// Nil: pg_wal stays where it is.
+    /// A separate directory for the WAL; nil to leave `pg_wal` where it is.
     public var walDirectory: String?
-    /// In bytes; nil for all that the machine or the cgroup has.
+    /// The amount of memory that automatic tuning assumes, in bytes; nil to use all memory of the machine or
+    /// cgroup.
     public var tuningMemory: UInt64?
-    /// Nil: the program is searched for.
+    /// The path of the pgBackRest program; nil to search the usual directories for it.
     public var pgbackrestProgram: String?
     public var cloneFrom = CloneOrigin.auto
     public var stateDirectory = "/var/lib/matriarch/state"
     public var runtimeDirectory = Configuration.usualRuntimeDirectory
     private static let usualRuntimeDirectory = "/run/matriarch"
-    /// Only one node of a machine can have the usual runtime directory.
+    /// Whether other nodes may be running on this machine. This is assumed if `runtime_directory` is not the
+    /// default, because only one node per machine can use the default directory.
     public var mayShareMachine: Bool { runtimeDirectory != Configuration.usualRuntimeDirectory }
     public var postgresBinDirectory = ""
-    /// Nil while `postgres_bin_directory` is not set.
+    /// The directory of the Postgres programs if the operator has set `postgres_bin_directory`; nil if the
+    /// directory is detected automatically.
     public var namedBinDirectory: String? { isSet("postgres_bin_directory") ? postgresBinDirectory : nil }
     public var allowNewerPostgres = Switch.off
 
-    // Addresses and ports
+    // The addresses and ports of this node.
     public var listenAddress = "*"
     public var postgresPort = 5433
-    /// 0: no read-write proxy here.
+    /// The proxy's port for read-write connections; 0 if this node does not offer that port.
     public var proxyPort = 5432
-    /// 0: no read-only proxy here.
+    /// The proxy's port for read-only connections; 0 if this node does not offer that port.
     public var proxyReadonlyPort = 5434
-    /// In bytes.
+    /// The replication lag, in bytes, above which a standby gets no new sessions from the read-only port.
     public var proxyReadonlyMaximumLag: UInt64 = 16 << 20
     public var proxyHoldTime = Duration.seconds(20)
     public var proxyHoldLimit = 1000
     public var proxySocketDirectory: String?
-    /// 0: clients go to Postgres itself.
+    /// The port of the connection pooler to which the proxy routes clients; 0 to route them directly to
+    /// Postgres.
     public var proxyPoolerPort = 0
     public var proxyProtocol = Switch.off
     public var pgbouncerSocket: String?
     public var httpPort = 5500
     public var peerPort = 5501
 
-    // Failover
+    // Settings that control failover.
     public var leaseDuration = Duration.seconds(5)
     public var leaseExpiry = LeaseExpiry.suspend
-    /// Nil: a tenth of the cluster's lease, whatever that is at the time.
+    /// The interval between the Raft leader's heartbeats; nil to use a tenth of the cluster's current
+    /// `lease_duration`.
     public var heartbeatInterval: Duration?
     public var synchronousMode = SynchronousMode.auto
-    /// In bytes.
+    /// The replication lag, in bytes, above which an asynchronous standby is not promoted automatically.
     public var maximumLagOnFailover: UInt64 = 16 << 20
-    /// Nil is off.
+    /// The longest time that a standby may need to replay its received WAL before it is reported as not
+    /// ready; nil if there is no limit.
     public var maximumReplayTime: Duration? = .seconds(60)
     public var drainTimeout = Duration.seconds(5)
     public var stopTimeout = Duration.seconds(60)
     public var coldStartWait = Duration.seconds(30)
     public var syncDrop = Duration.seconds(3)
     public var synchronousRegions: [String] = []
-    /// Nil: never.
+    /// How long a member may be unreachable before it is removed automatically; nil to never remove members
+    /// automatically.
     public var deadMemberRemoval: Duration?
     public var hangFailover = Switch.off
     public var hangTimeout = Duration.seconds(10)
     public var cascade = Cascade.region
-    /// Nil: no watchdog is used.
+    /// The path of the Linux watchdog device; nil if no watchdog is used.
     public var watchdogDevice: String?
     public var watchdogTimeout = Duration.seconds(3)
 
-    // Roles and passwords
+    // The names and passwords of the Postgres roles that Matriarch manages.
     public var operatorRole = "postgres"
     public var adminRole = "matriarch_admin"
     public var replicationRole = "repluser"
     public var operatorPasswordFile: String?
     public var replicationPasswordFile: String?
-    /// From `OPERATOR_PASSWORD`; counts only when the cluster is created.
+    /// The password from the environment variable `OPERATOR_PASSWORD`; nil if it is not set. It is used only
+    /// when the cluster is created.
     public var operatorPassword: Secret?
-    /// From `REPL_PASSWORD`; counts only when the cluster is created.
+    /// The password from the environment variable `REPL_PASSWORD`; nil if it is not set. It is used only when
+    /// the cluster is created.
     public var replicationPassword: Secret?
 
-    // Log and hooks
+    // Settings for logging and for the hook program.
     public var logFormat = LogFormat.text
-    /// Nil: nobody is called.
+    /// The program that the agent runs on role changes and alarms; nil if there is none.
     public var hookCommand: String?
     public var hookTimeout = Duration.seconds(5)
 
     private var origins: [String: Origin] = [:]
 
-    /// The defaults of this machine.
+    /// Creates a configuration in which every setting has its default value for the given machine.
     public init(machine: Machine) {
         nodeName = machine.hostName
         postgresBinDirectory = machine.newestPostgresBinDirectory ?? ""
     }
 
-    /// Where the value of `key` came from.
+    /// Returns where the value of the setting `key` came from: a file, the environment, a flag or the
+    /// default.
     public func origin(of key: String) -> Origin { origins[key] ?? .standard }
 
-    /// Whether someone set `key`, as opposed to taking its default.
+    /// Returns whether the setting `key` was set explicitly, instead of having its default value.
     public func isSet(_ key: String) -> Bool { origins[key] != nil }
 
     mutating func note(_ origin: Origin?, of key: String) { origins[key] = origin }
 
-    /// The times that follow from the lease and the heartbeat set here.
+    /// The failover timeouts that are derived from this configuration's `lease_duration` and
+    /// `heartbeat_interval`.
     public var timings: Timings { Timings(lease: leaseDuration, heartbeat: heartbeatInterval) }
 
-    /// Where the agent writes the operator's password that the cluster has.
+    /// The path of the file in which the agent stores the current password of the administrators' role
+    /// (`operator_role`).
     public var operatorPasswordPath: String { stateDirectory + "/operator_password" }
 
-    /// The file of the cluster secret: the one set, else the one that a node without peers makes for itself.
+    /// The path of the file with the cluster's shared secret. It is `cluster_secret_file` if that is set, and
+    /// otherwise the file that a node without peers generates in its state directory.
     public var clusterSecretPath: String { clusterSecretFile ?? stateDirectory + "/cluster.secret" }
 }
 
@@ -149,6 +165,7 @@ public enum SynchronousMode: String, Hashable, CaseIterable, Sendable {
     case quorumStrict = "quorum_strict"
 }
 
+/// The value of a setting that is either on or off.
 public enum Switch: String, Hashable, CaseIterable, Sendable {
     case off, on
 }
@@ -157,6 +174,8 @@ public enum TuningMode: String, Hashable, CaseIterable, Sendable {
     case auto, off
 }
 
+/// The value of `lease_expiry`: whether Postgres is paused or killed when the primary cannot renew its lease,
+/// which is its permission to accept writes.
 public enum LeaseExpiry: String, Hashable, CaseIterable, Sendable {
     case suspend, stop
 }
@@ -165,18 +184,25 @@ public enum ProxyTLSMode: String, Hashable, CaseIterable, Sendable {
     case terminate, passthrough
 }
 
+/// The value of `proxy_sessions`: whether the proxy closes client sessions during a switchover, or moves them
+/// to the new primary.
 public enum SessionMode: String, Hashable, CaseIterable, Sendable {
     case close, keep
 }
 
+/// The value of `clone_from`: whether a new standby copies its data from another member or from the backup
+/// repository.
 public enum CloneOrigin: String, Hashable, CaseIterable, Sendable {
     case auto, member, repository
 }
 
+/// The value of `replication_certificates`: whether replication connections authenticate with the members'
+/// certificates.
 public enum CertificateUse: String, Hashable, CaseIterable, Sendable {
     case off, offer, require
 }
 
+/// The value of `cascade`: whether the standbys in a remote region use cascading replication.
 public enum Cascade: String, Hashable, CaseIterable, Sendable {
     case off, region
 }
@@ -185,7 +211,7 @@ public enum LogFormat: String, Hashable, CaseIterable, Sendable {
     case text, json
 }
 
-/// A password that does not show itself in logs, messages or dumps.
+/// A password that is printed as "(hidden)" in logs, messages and debug dumps.
 public struct Secret: Hashable, Sendable, CustomStringConvertible, CustomReflectable {
     public let text: String
 
@@ -195,11 +221,11 @@ public struct Secret: Hashable, Sendable, CustomStringConvertible, CustomReflect
     public var customMirror: Mirror { Mirror(self, children: [], displayStyle: .struct) }
 }
 
-/// Where a value came from, as error messages and `config show` name it.
+/// The place where a setting's value came from. Error messages and `matriarch config show` display it.
 public enum Origin: Hashable, Sendable, CustomStringConvertible {
-    /// Nobody set it.
+    /// The setting was not set, and has its default value.
     case standard
-    /// Without a line when it is about the file as a whole.
+    /// The value came from a configuration file. `line` is nil in an error that concerns the whole file.
     case file(path: String, line: Int?)
     case environment(String)
     case flag(String)

@@ -1,17 +1,19 @@
 import Consensus
 
-/// Finds settings that are valid one by one and contradict each other.
+/// Finds settings that are valid individually, but contradict each other.
 struct ConfigurationCheck {
     private let configuration: Configuration
 
     init(_ configuration: Configuration) { self.configuration = configuration }
 
+    /// One contradiction: the keys of the settings involved, and the error message.
     private struct Finding {
         let keys: [String]
         let problem: String
     }
 
-    /// Every contradiction, except those that involve a key whose value was refused anyway.
+    /// Returns an error for every contradiction. Contradictions that involve a key in `broken` are left out,
+    /// because that key's value has already been reported as invalid.
     func contradictions(leavingOut broken: [String]) -> [ConfigurationError] {
         let findings =
             membership() + machine() + ports() + pooler() + directories() + walDirectory() + roles()
@@ -71,7 +73,8 @@ struct ConfigurationCheck {
         return found
     }
 
-    /// Why this node, which has no peers, could never bootstrap a cluster.
+    /// Returns an error if this node has no peers to join and also cannot create a new cluster by itself.
+    /// Returns nil otherwise.
     func obstacleToBootstrap() -> ConfigurationError? {
         guard configuration.peers.isEmpty else { return nil }
         if configuration.nodeKind != .data {
@@ -197,8 +200,9 @@ struct ConfigurationCheck {
         }
     }
 
-    /// Protocol: Times. Three heartbeats and the slowest round trip must fit into the lease before demotion
-    /// begins.
+    /// Checks that three heartbeats and the slowest network round trip fit into the part of the lease before
+    /// the primary begins to stop (protocol.md: Times). The lease is the primary's time-limited permission to
+    /// accept writes, and heartbeats renew it.
     private func heartbeat() -> [Finding] {
         let timings = configuration.timings
         guard timings.roundTripBudget < Timings.leastRoundTrip else { return [] }
@@ -218,8 +222,10 @@ struct ConfigurationCheck {
 }
 
 extension Configuration {
-    /// Why this node could never bootstrap a cluster though it is alone; nil when it could, or has peers.
+    /// The reason why this node, which has no peers, cannot create a new cluster; nil if it can, or if it has
+    /// peers.
     ///
-    /// No reason to refuse the settings of a member: it goes by what the cluster says.
+    /// This is not treated as a configuration error, because a node that is already a member uses the
+    /// cluster's stored state and does not need to create a cluster.
     public var obstacleToBootstrap: ConfigurationError? { ConfigurationCheck(self).obstacleToBootstrap() }
 }

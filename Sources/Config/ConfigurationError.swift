@@ -1,10 +1,11 @@
-/// A setting that the node must not start with: what, where, and what would be right.
+/// An invalid setting that prevents the node from starting. The error says which setting is wrong, where it
+/// was set, and how to correct it.
 public struct ConfigurationError: Error, Hashable, CustomStringConvertible {
     public let origin: Origin
-    /// Nil when the line could not be read as a setting at all.
+    /// The name of the setting; nil if the input could not be parsed as a setting at all.
     public let key: String?
     public let value: String?
-    /// What is wrong and what would be right, as one or two sentences.
+    /// One or two sentences that say what is wrong and how to correct it.
     public let problem: String
 
     init(at origin: Origin, key: String? = nil, value: String? = nil, _ problem: String) {
@@ -25,7 +26,7 @@ public struct ConfigurationError: Error, Hashable, CustomStringConvertible {
     }
 }
 
-/// Something that the operator should know about a setting that is accepted.
+/// A message for the operator about a setting that is valid, for example that it overrides an earlier line.
 public struct ConfigurationNotice: Hashable, Sendable, CustomStringConvertible {
     public let origin: Origin
     public let key: String
@@ -34,7 +35,8 @@ public struct ConfigurationNotice: Hashable, Sendable, CustomStringConvertible {
     public var description: String { "\(origin): \(key): \(text)" }
 }
 
-/// Why one value is not accepted; the reader adds where it stands.
+/// The reason why a setting's value is invalid. `ConfigurationReader` turns it into a `ConfigurationError` by
+/// adding the key and the place where the value was set.
 struct Refusal: Error {
     let problem: String
 

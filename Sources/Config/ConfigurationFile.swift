@@ -1,18 +1,21 @@
-/// Reads a settings file strictly, and knows nothing of what its settings mean.
+/// A strict parser for the syntax of a configuration file. It does not check whether the keys and values are
+/// valid settings.
 package enum ConfigurationFile {
+    /// One `key = value` line of the file, with its line number.
     package struct Line: Hashable {
         package let number: Int
         package let key: String
         package let value: String
     }
 
+    /// A syntax error, with its line number and message.
     package struct Problem: Error {
         package let number: Int
         package let text: String
     }
 
-    /// Every line that holds a setting, and every line that cannot be read: one mistake does not hide the
-    /// next.
+    /// Returns a result for every line that holds a setting or has a syntax error. Parsing continues after an
+    /// error, so that all errors can be reported at once.
     package static func parse(_ bytes: [UInt8]) -> [Result<Line, Problem>] {
         var found: [Result<Line, Problem>] = []
         let all = bytes.withoutByteOrderMark.withUnixLineEnds.split(
@@ -28,8 +31,9 @@ package enum ConfigurationFile {
         return found
     }
 
-    /// A line as text. Bytes that are no UTF-8 are refused, not replaced: with another letter in its name a
-    /// directory is another one. In comments anything goes.
+    /// Decodes a line as UTF-8. Invalid bytes cause an error instead of being replaced, because replacing a
+    /// character in a path would silently select a different directory. A line that is only a comment may
+    /// contain any bytes.
     private static func text(of line: ArraySlice<UInt8>, number: Int) throws(Problem) -> String {
         if let text = String(validating: line, as: UTF8.self) { return text }
         let blank = [UInt8(ascii: " "), UInt8(ascii: "\t")]
@@ -43,7 +47,7 @@ package enum ConfigurationFile {
                 + "save the file as UTF-8")
     }
 
-    /// How many bytes come before the first that is no UTF-8.
+    /// Returns the offset of the first byte in `line` that is not valid UTF-8.
     private static func firstInvalid(_ line: ArraySlice<UInt8>) -> Int {
         var parser = Unicode.UTF8.ForwardParser()
         var rest = line.makeIterator()

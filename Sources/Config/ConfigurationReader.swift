@@ -1,13 +1,16 @@
-/// Everything that a configuration is read from; a later one wins: default, file, environment, flag.
+/// The inputs from which a node's configuration is read. In increasing order of precedence, they are the
+/// defaults, the configuration file, environment variables and command-line flags.
 public struct ConfigurationSources {
     public static let standardPath = "/etc/matriarch/matriarch.conf"
 
     public var machine: Machine
     public var files: ConfigurationFiles
-    /// Nil: the standard path, which may be missing.
+    /// The path of the configuration file. If nil, `standardPath` is used, and it is no error if that file is
+    /// missing.
     public var path: String?
     public var flags: [SettingFlag]
-    /// The data directory that is being adopted: its version chooses Postgres' programs.
+    /// The path of the data directory that `matriarch adopt` is taking over; nil otherwise. That directory's
+    /// major version determines which Postgres programs are used.
     public var adopted: String?
 
     public init(machine: Machine, files: ConfigurationFiles, path: String? = nil, flags: [SettingFlag] = []) {
@@ -20,20 +23,21 @@ public struct ConfigurationSources {
 
 /// A setting given on the command line.
 public struct SettingFlag: Hashable, Sendable {
-    /// As typed, for messages: `--lease_duration`.
+    /// The flag as the user typed it, such as `--lease_duration`. It is used in error messages.
     public let name: String
     public let key: String
     public let value: String
 }
 
-/// What a program gets from its settings: all of them, or every reason why not.
+/// The result of reading the configuration: either the valid configuration, or all errors that were found.
 public enum ConfigurationOutcome: Sendable {
     case ok(Configuration, notices: [ConfigurationNotice])
     case refused([ConfigurationError])
 }
 
 extension Configuration {
-    /// Reads all sources and checks every value and how they go together.
+    /// Reads the configuration from all sources, validates each value, and checks that the values do not
+    /// contradict each other.
     public static func read(_ sources: ConfigurationSources) -> ConfigurationOutcome {
         var reader = ConfigurationReader(sources)
         reader.readAll()
@@ -43,8 +47,9 @@ extension Configuration {
         return .refused(errors)
     }
 
-    /// What can be read, with defaults for the rest: enough for the command line to find a running agent,
-    /// whose settings may have been broken after it started.
+    /// Reads the configuration and ignores all errors, using the default for any invalid setting. The
+    /// `matriarch` command uses this to find a running agent even if the configuration file was broken after
+    /// the agent started.
     public static func readLeniently(_ sources: ConfigurationSources) -> Configuration {
         var reader = ConfigurationReader(sources)
         reader.readAll()
@@ -52,12 +57,14 @@ extension Configuration {
     }
 }
 
-/// Applies one source after the other and keeps all that is wrong with them.
+/// Builds a `Configuration` by applying the defaults, the file, the environment and the flags in turn, and
+/// collects all errors on the way.
 struct ConfigurationReader {
     private(set) var configuration: Configuration
     private(set) var errors: [ConfigurationError] = []
     private(set) var notices: [ConfigurationNotice] = []
-    /// Keys whose value was refused; contradictions that name them would be noise.
+    /// The keys whose values are invalid. Contradictions that involve these keys are not reported, because
+    /// they would only be follow-up errors.
     private(set) var brokenKeys: [String] = []
     private let sources: ConfigurationSources
 
@@ -88,8 +95,9 @@ struct ConfigurationReader {
         configuration.replicationPassword = variable("REPL_PASSWORD").map(Secret.init)
     }
 
-    /// A mistyped variable is refused; one that only shares our prefix (container platforms make
-    /// `MATRIARCH_SERVICE_HOST` and the like by themselves) is none of our business.
+    /// Applies the `MATRIARCH_…` environment variables. An unknown variable is an error only if its name is
+    /// close to a setting's name, and so is probably a typo. Other variables with the prefix are ignored,
+    /// because container platforms define some by themselves, such as `MATRIARCH_SERVICE_HOST`.
     private mutating func readEnvironment() {
         for setting in Setting.all {
             if let value = variable(setting.variable) {
@@ -148,7 +156,7 @@ struct ConfigurationReader {
         include(directory: absolute(line.value, besides: path), from: origin, depth: depth + 1)
     }
 
-    /// Every `*.conf` in the directory in the order of the letters, as Postgres does.
+    /// Reads every `*.conf` file in `directory`, sorted by name, as `include_dir` does in Postgres.
     private mutating func include(directory: String, from origin: Origin, depth: Int) {
         switch sources.files.names(directory) {
         case .success(let names):
@@ -188,8 +196,8 @@ struct ConfigurationReader {
         }
     }
 
-    /// What no setting may hold, wherever it comes from. Variables and flags arrive here with their bytes
-    /// that are no UTF-8 replaced already.
+    /// Rejects characters that no setting may contain, whatever its source. In environment variables and
+    /// flags, invalid UTF-8 has already been replaced with U+FFFD, so that character is rejected too.
     private static func checkText(_ value: String) throws(Refusal) {
         if value.unicodeScalars.contains("\u{FFFD}") {
             throw .bad("the value is not valid UTF-8, or contains the replacement character U+FFFD")
@@ -203,7 +211,7 @@ struct ConfigurationReader {
         errors.append(ConfigurationError(at: origin, key: key, value: value, problem))
     }
 
-    /// The defaults that depend on other settings.
+    /// Sets the defaults that depend on the values of other settings.
     private mutating func resolveDefaults() {
         if configuration.primaryRegion.isEmpty { configuration.primaryRegion = configuration.region }
         if configuration.peers.isEmpty, !configuration.isSet("bootstrap_expect") {
@@ -221,11 +229,16 @@ struct ConfigurationReader {
         }
     }
 
-    /// The one that the data directory was made by: a newer one beside it can't run on that. While a copy is
-    /// made, what is kept beside it may be all that tells.
+    /// The directory of the installed Postgres programs whose major version matches the data directory,
+    /// because a newer version cannot run on that data. It is nil if there is no match, or if only one
+    /// version is installed.
+    ///
+    /// During an adoption or a clone the data directory may be empty, so the `PG_VERSION` files in the
+    /// agent's directories next to it are read too.
     private var serverOfData: String? {
         let servers = sources.machine.postgresBinDirectories
-        // Without a choice the disk is left alone: it may not answer.
+        // With only one installed version there is nothing to choose, so the disk is not read. A hung disk
+        // would block the read.
         guard servers.count > 1 else { return nil }
         let own = ["", ".adopted", ".previous", ".wal"].map { configuration.dataDirectory + $0 }
         for place in sources.adopted.map({ [$0] }) ?? own {
@@ -242,7 +255,7 @@ extension Unicode.Scalar {
 }
 
 extension String {
-    /// For messages: what a terminal would act on is replaced.
+    /// The string with each control character replaced by U+FFFD, so that it is safe to print on a terminal.
     package var withoutControls: String {
         String(String.UnicodeScalarView(unicodeScalars.map { $0.isControl ? "\u{FFFD}" : $0 }))
     }

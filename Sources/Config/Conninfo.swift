@@ -1,9 +1,9 @@
-/// A connection string of libpq, as keywords or as a URI. libpq's own parser quotes the string, and so its
-/// password, in its errors.
+/// A parser for libpq connection strings, in keyword/value or URI form. libpq's own parser is not used,
+/// because its error messages quote the string, including any password.
 package struct Conninfo {
     private(set) var values: [String: String] = [:]
 
-    /// Nil for a Unix socket, and for a list of hosts.
+    /// The server's host name or address; nil if the string names a Unix socket, several hosts or no host.
     package var host: String? {
         [values["host"], values["hostaddr"]].compactMap { $0 }.first { host in
             !host.isEmpty && !host.hasPrefix("/") && !host.contains { "@,".contains($0) }
@@ -13,7 +13,7 @@ package struct Conninfo {
     package var port: String? { values["port"].flatMap { $0.isEmpty || $0.contains(",") ? nil : $0 } }
     package var user: String? { values["user"] }
 
-    /// Nil when libpq would refuse the string.
+    /// Parses a connection string. Returns nil if the string is malformed.
     package init?(_ text: String) {
         if let scheme = ["postgresql://", "postgres://"].first(where: text.hasPrefix) {
             guard read(uri: text.dropFirst(scheme.count)) else { return nil }
@@ -59,7 +59,8 @@ package struct Conninfo {
             rest = rest[at...].dropFirst()
         }
         let server = rest.prefix { $0 != "/" && $0 != "?" }
-        // A password with a slash in it would be taken for the port.
+        // An "@" at this point means that the password contains an unescaped slash. The string is refused,
+        // because part of the password would be mistaken for the port.
         if rest.prefix(while: { $0 != "?" }).contains("@") { return false }
         let addresses = server.split(separator: ",").map { HostAndPort(String($0)) }
         values["host"] = addresses.map { Self.decoded($0.hosts[...]) }.joined(separator: ",")
@@ -84,7 +85,8 @@ package struct Conninfo {
     }
 }
 
-/// `host`, `host:port` or `[v6]:port`. In Patroni's `listen` several hosts may share the port.
+/// An address of the form `host`, `host:port` or `[IPv6]:port`, split into host and port. `hosts` can be a
+/// comma-separated list, as in Patroni's `listen` setting, where several hosts share one port.
 package struct HostAndPort {
     package let hosts: String
     package let port: String?

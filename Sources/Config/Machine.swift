@@ -1,9 +1,11 @@
-/// What the defaults depend on; gathered by the program, as this module asks nobody.
+/// The facts about this machine on which the default settings depend. The calling program collects them,
+/// because the `Config` module performs no I/O.
 public struct Machine: Sendable {
     public var hostName: String
-    /// Addresses of the interfaces in their order, loopback left out.
+    /// The IP addresses of the network interfaces, in the order of the interfaces, without loopback
+    /// addresses.
     public var addresses: [String]
-    /// Every `/usr/lib/postgresql/VERSION/bin` and `/usr/pgsql-VERSION/bin` that is there.
+    /// All existing directories of the form `/usr/lib/postgresql/VERSION/bin` or `/usr/pgsql-VERSION/bin`.
     public var postgresBinDirectories: [String]
     public var environment: [String: String]
 
@@ -16,28 +18,31 @@ public struct Machine: Sendable {
         self.environment = environment
     }
 
-    /// By major version, not by letters: 15 is newer than 9.
+    /// The directory with the newest installed Postgres; nil if none is installed. Major versions are
+    /// compared as numbers, so 15 is newer than 9.
     var newestPostgresBinDirectory: String? {
         postgresBinDirectories.max { Int(Machine.version(in: $0)) ?? 0 < Int(Machine.version(in: $1)) ?? 0 }
     }
 
-    /// The version as `PG_VERSION` has it.
+    /// Returns the major version in the path `binDirectory`, in the same format as a `PG_VERSION` file.
     static func version(in binDirectory: String) -> Substring {
         binDirectory.split(separator: "/").dropLast().last?.split(separator: "-").last ?? ""
     }
 }
 
-/// How the reader of settings gets at files; this module does no input or output of its own.
+/// The functions with which `ConfigurationReader` reads files and directories. The caller supplies them,
+/// because the `Config` module performs no I/O.
 public struct ConfigurationFiles {
     public enum Failure: Error, Hashable {
         case missing
-        /// With the system's reason.
+        /// The file or directory exists but cannot be read. The value is the operating system's error
+        /// message.
         case unreadable(String)
     }
 
-    /// A whole file as it is on the disk: what of it is text is for the reader of settings to say.
+    /// Returns the raw contents of a file. Decoding the bytes as text is left to the parser.
     public var bytes: (_ path: String) -> Result<[UInt8], Failure>
-    /// The names in a directory, in any order.
+    /// Returns the names of the entries in a directory, in any order.
     public var names: (_ directory: String) -> Result<[String], Failure>
 
     public init(

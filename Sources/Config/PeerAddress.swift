@@ -1,16 +1,18 @@
-/// Where other members may be found.
+/// One entry of the setting `peers`: an address at which this node looks for other members of the cluster.
 public struct PeerAddress: Hashable, Sendable, CustomStringConvertible {
+    /// How the entry's host name is interpreted.
     public enum Lookup: Hashable, Sendable {
-        /// One member.
+        /// The entry is the address of a single member.
         case host
-        /// A name that resolves to all members (`dns:`); looked up again and again.
+        /// The entry has the form `dns:NAME`, where the name resolves to the addresses of all members. The
+        /// name is resolved again periodically.
         case allAddresses
     }
 
     public let lookup: Lookup
-    /// Name or address, without brackets.
+    /// The host name or IP address. An IPv6 address is stored without brackets.
     public let host: String
-    /// Nil: the same as the own `peer_port`.
+    /// The port of the other member's agent; nil if it is the same as this node's `peer_port`.
     public let port: Int?
 
     public var description: String {
@@ -18,7 +20,8 @@ public struct PeerAddress: Hashable, Sendable, CustomStringConvertible {
         return (lookup == .allAddresses ? "dns:" : "") + name + (port.map { ":\($0)" } ?? "")
     }
 
-    /// The most entries that are taken: a longer list is a mistake, `dns:` is for many.
+    /// The maximum number of entries in `peers`. A longer list is refused as a mistake, because a `dns:`
+    /// entry is the way to name many members.
     static let maximumCount = 64
 
     static func list(_ text: String) throws(Refusal) -> [PeerAddress] {
@@ -42,7 +45,8 @@ public struct PeerAddress: Hashable, Sendable, CustomStringConvertible {
         return PeerAddress(lookup: isDNS ? .allAddresses : .host, host: host, port: port)
     }
 
-    /// Separates the port; a bare IPv6 address has several colons and no port.
+    /// Splits an entry into its host and its optional port. Text with several colons and no brackets is an
+    /// IPv6 address without a port.
     private static func split(_ text: String, of entry: String) throws(Refusal) -> (String, Int?) {
         var host = text
         var portText: String?
@@ -61,7 +65,7 @@ public struct PeerAddress: Hashable, Sendable, CustomStringConvertible {
         return (host, port)
     }
 
-    /// Whether `text` is an address in digits.
+    /// Returns whether `text` looks like a numeric IPv4 or IPv6 address.
     static func isNumeric(_ text: String) -> Bool {
         if text.contains(":") {
             let address = text.prefix { $0 != "%" }
@@ -72,7 +76,7 @@ public struct PeerAddress: Hashable, Sendable, CustomStringConvertible {
         return parts.count == 4 && parts.allSatisfy { UInt8($0) != nil }
     }
 
-    /// Whether `text` can be a host name or is an address in digits.
+    /// Returns whether `text` is a syntactically valid host name or a numeric IP address.
     public static func isHost(_ text: String) -> Bool {
         if isNumeric(text) { return true }
         let onlyDigits = text.allSatisfy { $0.isNumber || $0 == "." }

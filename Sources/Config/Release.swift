@@ -1,4 +1,5 @@
-/// What all programs of one build say that they are; the Debian package takes it from `matriarchd --version`.
+/// The version of Matriarch that all its programs report. The Debian package takes its version from the
+/// output of `matriarchd --version`.
 public enum Release {
     public static let version = "0.6.0"
 }

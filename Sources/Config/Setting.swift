@@ -1,5 +1,5 @@
-/// The declaration of one setting. The parser, `--help`, the sample file and the manual all read
-/// `Setting.all`.
+/// The declaration of one of the agent's settings. The parser, `--help`, the sample configuration file and
+/// the manual are all based on the list `Setting.all`.
 public struct Setting: Sendable {
     public enum Section: String, CaseIterable, Sendable {
         case cluster = "The cluster"
@@ -10,37 +10,42 @@ public struct Setting: Sendable {
         case telling = "Logging and hooks"
     }
 
-    /// What it takes for a new value to count.
+    /// What the operator must do for a new value of the setting to take effect.
     public enum Change: Sendable {
-        /// SIGHUP to the agent.
+        /// A new value takes effect when the agent reloads its configuration (SIGHUP).
         case reload
-        /// A restart of the agent.
+        /// A new value takes effect when the agent restarts. Postgres can keep running.
         case restart
-        /// A restart of the node, since Postgres or the guard has the value too.
+        /// A new value takes effect only when the agent and Postgres both restart, because Postgres or
+        /// `matriarch-guard` uses the value too.
         case nodeRestart
-        /// A member keeps the value that it joined with.
+        /// The value cannot be changed: a member keeps the value that it had when it joined the cluster.
         case joining
-        /// Counts when the cluster is created; afterwards the cluster's own, replicated value rules.
+        /// The value is used only when the cluster is created. Afterwards, the value in the cluster's
+        /// replicated state applies.
         case creation
-        /// The same, and `matriarch config set` changes the cluster's.
+        /// The value is used only when the cluster is created. Afterwards, the operator changes the
+        /// cluster-wide value with `matriarch config set`.
         case shared
     }
 
     public let key: String
     public let section: Section
     public let change: Change
-    /// Of a shared setting: the first release that knows it. An earlier leader would accept it and drop it.
+    /// The first release of Matriarch that knows this cluster-wide setting; nil if there is no such
+    /// restriction. Changes are refused while a member runs an older release, because an older Raft leader
+    /// would accept the change and then drop it.
     public let since: String?
-    /// What is allowed, in words.
+    /// A description of the allowed values, for the manual.
     public let allowed: String
-    /// One paragraph for people.
+    /// One paragraph that explains the setting, for the manual and the sample file.
     public let help: String
-    /// The default in words where it is not a fixed value.
+    /// A description of the default, such as "the host name"; nil if the default is a fixed value.
     public let defaultDescription: String?
-    /// A value to show where there is no fixed default.
+    /// An example value for the documentation of a setting that has no fixed default.
     public let example: String?
-    /// Variables that give the default where nobody set a value: what the platform knows, not what a person
-    /// said.
+    /// The environment variables that supply the default if the operator has not set a value. They are
+    /// variables that a hosting platform provides, such as `FLY_REGION`.
     public let defaultVariables: [String]
 
     let take: @Sendable (String, inout Configuration) throws(Refusal) -> Void
@@ -68,22 +73,23 @@ public struct Setting: Sendable {
         show = { kind.print($0[keyPath: field]) }
     }
 
-    /// The environment variable of this setting.
+    /// The name of the environment variable that sets this setting, such as `MATRIARCH_NODE_NAME`.
     public var variable: String { Setting.variablePrefix + key.uppercased() }
 
     static let variablePrefix = "MATRIARCH_"
 
-    /// The value in `configuration`, written as in the file, without quotes; empty when unset.
+    /// Returns this setting's value in `configuration`, formatted as in the configuration file but without
+    /// quotes. The text is empty if the setting has no value.
     public func text(in configuration: Configuration) -> String { show(configuration) }
 
-    /// The default as people read it.
+    /// A description of the default value, for the manual and `--help`.
     public var defaultText: String {
         let fixed = show(Configuration.standard)
         let words = defaultDescription ?? (fixed.isEmpty ? "not set" : fixed)
         return defaultVariables.map { "$\($0) if set, else " }.joined() + words
     }
 
-    /// What it takes for a new value to count, for people.
+    /// The instructions for applying a new value, for the manual and the sample file.
     public var changeText: String {
         switch change {
         case .reload: "To apply a change, reload the agent (systemctl reload matriarchd)."
@@ -109,34 +115,37 @@ public struct Setting: Sendable {
         }
     }
 
-    /// `key = value` as the sample file shows it.
+    /// The setting's `key = value` line in the sample configuration file.
     var sampleLine: String {
         let value = defaultDescription == nil ? show(Configuration.standard) : ""
         return "\(key) = \(Setting.quoted(value.isEmpty ? example ?? "" : value))"
     }
 
-    /// Numbers stay bare, everything else is quoted.
+    /// Formats a value for the configuration file. A number, with or without a unit, is left unquoted, and
+    /// any other value is put in single quotes.
     static func quoted(_ value: String) -> String {
         let isNumber = value.first?.isNumber == true && value.allSatisfy { $0.isNumber || $0.isLetter }
-        // By scalars: a quote before an accent is another character, and still a quote to the reader.
+        // Quotes are doubled per Unicode scalar. A quote followed by a combining accent is a different
+        // `Character` in Swift, but the file parser still reads it as a quote.
         let doubled = value.unicodeScalars.replacing("'".unicodeScalars, with: "''".unicodeScalars)
         return isNumber ? value : "'\(doubled)'"
     }
 
     public static func named(_ key: String) -> Setting? { all.first { $0.key == key } }
 
-    /// Those that `matriarch config set` changes for the whole cluster.
+    /// The cluster-wide settings, which the operator changes with `matriarch config set`.
     public static let shared = all.filter { $0.change == .shared }
 }
 
 extension Configuration {
-    /// Every setting at its default, on a machine that gives none.
+    /// A configuration in which every setting has its default value, without any defaults that come from a
+    /// machine.
     public static let standard = Configuration(
         machine: Machine(hostName: "", addresses: [], postgresBinDirectories: [], environment: [:]))
 
-    /// Gives one setting another value.
+    /// Parses `value` and assigns it to `setting`.
     ///
-    /// - Returns: why it can't have that; nil when it has.
+    /// - Returns: The error message if the value is invalid, or nil if it was assigned.
     public mutating func take(_ value: String, for setting: Setting) -> String? {
         do { try setting.take(value, &self) } catch { return error.problem }
         return nil

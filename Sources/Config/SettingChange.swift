@@ -1,4 +1,5 @@
-/// A setting whose value differs between what runs and what was read anew.
+/// A setting whose value in the newly read configuration differs from the value that the agent is running
+/// with.
 public struct SettingChange: Hashable, Sendable, CustomStringConvertible {
     public let key: String
     public let old: String
@@ -12,7 +13,8 @@ public struct SettingChange: Hashable, Sendable, CustomStringConvertible {
         case .reload: return values + ", applied"
         case .restart: return values + ", pending: needs a restart of matriarchd"
         case .nodeRestart:
-            // The Ansible role looks for "needs a restart of the node".
+            // The Ansible role searches the output for "needs a restart of the node", so that wording must
+            // not change.
             return values + ", pending: needs a restart of the node's agent and Postgres "
                 + "(systemctl restart matriarchd)"
         case .joining: return values + ", ignored: cannot be changed after the node has joined"
@@ -21,7 +23,7 @@ public struct SettingChange: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    /// What puts the new value into force.
+    /// The command or advice that tells the operator how to apply the new value.
     public var remedy: String {
         switch change {
         case .reload: "on that node, run: systemctl reload matriarchd"
@@ -41,15 +43,18 @@ extension Configuration {
 
     public var hasProxy: Bool { proxyPort != 0 || proxyReadonlyPort != 0 }
 
-    /// Every setting that differs in `new`, in the order of the manual.
+    /// Returns every setting whose value differs between this configuration and `new`, in the order of the
+    /// manual.
     public func changes(to new: Configuration) -> [SettingChange] {
         Setting.all.compactMap { setting in
             let (old, now) = (setting.text(in: self), setting.text(in: new))
-            // Unless the programs are named, they follow the data's version.
+            // If `postgres_bin_directory` is not set, its value follows the data directory's major version.
+            // Such a change is not reported, because the operator did not make it.
             let isDerived =
                 setting.key == "postgres_bin_directory" && namedBinDirectory == new.namedBinDirectory
             guard old != now, !isDerived else { return nil }
-            // Without a port the proxy's unit has ended, and only a start of the node starts it.
+            // Turning the proxy on or off needs a restart of the whole node. The proxy's systemd unit exits
+            // if it has no port, and only a start of the node starts it again.
             let switchesProxy = hasProxy != new.hasProxy && Self.proxyPorts.contains(setting.key)
             return SettingChange(
                 key: setting.key, old: old, new: now, origin: new.origin(of: setting.key),
@@ -57,12 +62,14 @@ extension Configuration {
         }
     }
 
-    /// What runs after a reload: this configuration with those values of `new` that need no restart.
+    /// Returns the configuration that applies after a reload. It takes the reloadable settings from `new`,
+    /// and keeps the current values of all others.
     public func reloaded(with new: Configuration) -> Configuration {
         taking(Setting.all.filter { $0.change == .reload }, from: new)
     }
 
-    /// What an agent runs with beside a Postgres that was started with `running`.
+    /// Returns the configuration for an agent that starts while Postgres is still running with the
+    /// configuration `running`. Settings that need a restart of Postgres keep their values from `running`.
     public func beside(_ running: Configuration) -> Configuration {
         let kept = running.changes(to: self).filter { $0.change == .nodeRestart }
         return taking(kept.compactMap { Setting.named($0.key) }, from: running)

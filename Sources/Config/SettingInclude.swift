@@ -1,4 +1,4 @@
-/// A line of a settings file that includes other files.
+/// An `include`, `include_if_exists` or `include_dir` directive in a file with the syntax of postgresql.conf.
 public struct SettingInclude {
     public enum Kind: String {
         case file = "include"
@@ -6,21 +6,24 @@ public struct SettingInclude {
         case directory = "include_dir"
     }
 
-    /// An included file, as a reader has found it.
+    /// The path and the parsed lines of an included file.
     public typealias File = (path: String, lines: [SettingLine])
 
-    /// As deep as Postgres lets files include each other.
+    /// The maximum nesting depth of includes, which is the same as in Postgres.
     public static let mostDepth = 10
 
     public let kind: Kind
-    /// The file or directory, beside the including file unless the line names an absolute path.
+    /// The path of the included file or directory. A relative path in the directive is resolved against the
+    /// directory of the including file.
     public let path: String
-    /// The including file, and the number of the line.
+    /// The path of the including file, and the line number of the directive.
     public let origin: (path: String, line: Int)
-    /// Nothing that is this deep is followed.
+    /// Whether the directive is nested `mostDepth` or more levels deep, in which case its files are not
+    /// included.
     public let isTooDeep: Bool
 
-    /// Nil for a line that includes nothing.
+    /// Parses `line`, which is in the file at the path `file`. Returns nil if the line is not an include
+    /// directive.
     public init?(_ line: SettingLine, in file: String, number: Int = 0, depth: Int = 0) {
         guard let kind = line.name.flatMap(Kind.init) else { return nil }
         let beside = line.value.hasPrefix("/") ? nil : file.lastIndex(of: "/").map { file[...$0] }
@@ -28,7 +31,8 @@ public struct SettingInclude {
         (origin, isTooDeep) = ((file, number), depth >= Self.mostDepth)
     }
 
-    /// The files that Postgres reads of a directory with these names, in its order.
+    /// Returns the paths of the files that Postgres reads for `include_dir`, in the order in which it reads
+    /// them. `names` lists the entries of `directory`.
     public static func files(among names: [String], in directory: String) -> [String] {
         names.filter { $0.hasSuffix(".conf") && !$0.hasPrefix(".") }
             .sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }.map { "\(directory)/\($0)" }
@@ -36,9 +40,11 @@ public struct SettingInclude {
 }
 
 extension SettingLine {
-    /// The lines with what they include in place, in the order in which Postgres reads them.
+    /// Returns `lines` with all includes expanded, in the order in which Postgres reads them. Each include
+    /// directive is commented out and followed by the lines that it includes.
     ///
-    /// - Parameter read: gives the files of an include, and decides what is an error.
+    /// - Parameter read: Reads the files of one directive. It decides whether a missing or unreadable file is
+    ///   an error.
     public static func flattened(
         _ lines: [SettingLine], of path: String, depth: Int = 0,
         by read: (SettingInclude) throws -> [SettingInclude.File]

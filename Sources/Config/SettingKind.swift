@@ -1,12 +1,13 @@
 import Consensus
 
-/// How a setting's text becomes a value and back, and what is allowed, in words.
+/// The data type of a setting. It defines how a value is parsed from text and formatted as text, and
+/// describes the allowed values.
 struct SettingKind<Value: Hashable & Sendable>: Sendable {
     let allowed: String
     let parse: @Sendable (String) throws(Refusal) -> Value
     let print: @Sendable (Value) -> String
 
-    /// The same for a setting that may be unset, which is written as nothing.
+    /// The optional variant of this type, in which an empty string stands for nil.
     var orUnset: SettingKind<Value?> {
         SettingKind<Value?>(
             allowed: allowed,
@@ -14,7 +15,7 @@ struct SettingKind<Value: Hashable & Sendable>: Sendable {
             print: { value in value.map(print) ?? "" })
     }
 
-    /// The same for what may be turned off.
+    /// The optional variant of this type, in which `off` stands for nil.
     var orOff: SettingKind<Value?> {
         SettingKind<Value?>(
             allowed: "\(allowed), or off",
@@ -80,7 +81,8 @@ extension SettingKind where Value == Int {
 }
 
 extension SettingKind where Value == String {
-    /// A name that can be part of file names, DNS names and log lines.
+    /// Returns the type for a name that is safe to use in file names, DNS names and log lines. `what` says in
+    /// error messages which kind of name it is.
     static func name(_ what: String) -> Self {
         let allowed = "letters, digits, '-', '_' and '.', at most 63 characters"
         return SettingKind(
@@ -102,17 +104,19 @@ extension SettingKind where Value == String {
             print: { $0 })
     }
 
-    /// Postgres takes paths of up to 1023 bytes, and long names are made below a directory.
+    /// An absolute path of at most 512 bytes. Postgres allows paths of up to 1023 bytes, and needs room to
+    /// append long file names to a directory.
     static var path: Self {
         path(atMost: 512, because: "Postgres needs room to append file names to it")
     }
 
-    /// The path of a unix socket has at most 107 bytes, and the longest name of one is `/.s.PGSQL.65535`.
+    /// The absolute path of a directory for Unix sockets. It is limited to 92 bytes, because a socket's path
+    /// may have 107 bytes and the longest socket name is `/.s.PGSQL.65535`.
     static var socketDirectory: Self {
         path(atMost: 92, because: "the full path of a Unix socket in this directory must fit in 107 bytes")
     }
 
-    /// Where a Postgres or a pooler can be reached on this machine.
+    /// The absolute path of the Unix socket of a Postgres server or a connection pooler on this machine.
     static var postgresSocket: Self {
         let file = path
         return SettingKind(
@@ -148,7 +152,7 @@ extension SettingKind where Value == String {
             print: { $0 })
     }
 
-    /// A host name or an address in digits.
+    /// A host name or a numeric IP address, without a port.
     static var host: Self {
         SettingKind(
             allowed: "a host name or an IP address",
@@ -161,7 +165,8 @@ extension SettingKind where Value == String {
             print: { $0 })
     }
 
-    /// `*` or an address in digits: to listen on a name would mean to wait for a resolver at start.
+    /// An address to listen on: `*` or a numeric IP address. Host names are not allowed, because the agent
+    /// would have to wait for DNS at startup.
     static var listenAddress: Self {
         SettingKind(
             allowed: "'*' (all, IPv4 and IPv6) or one IP address",
@@ -174,7 +179,7 @@ extension SettingKind where Value == String {
             print: { $0 })
     }
 
-    /// An SQL role name as Postgres keeps it.
+    /// The name of a Postgres role, exactly as Postgres stores it, without SQL quoting.
     static var role: Self {
         SettingKind(
             allowed: "a role name of at most 63 bytes, not beginning with pg_",
@@ -198,7 +203,7 @@ extension SettingKind where Value: RawRepresentable & CaseIterable, Value.RawVal
         return SettingKind(
             allowed: allowed,
             parse: { (text) throws(Refusal) -> Value in
-                // As in postgresql.conf: case is ignored, and only a boolean may be abbreviated.
+                // As in postgresql.conf, case is ignored, and only a Boolean value may be abbreviated.
                 let truth =
                     Set(names) == ["on", "off"] ? Boolean.read(text) : Boolean.words[text.lowercased()]
                 guard let value = Value(rawValue: truth.map { $0 ? "on" : "off" } ?? text.lowercased()) else {
@@ -211,14 +216,15 @@ extension SettingKind where Value: RawRepresentable & CaseIterable, Value.RawVal
     }
 }
 
-/// The spellings of a boolean in postgresql.conf.
+/// Parses the spellings of a Boolean value that postgresql.conf allows.
 enum Boolean {
     static let words = [
         "on": true, "true": true, "yes": true, "1": true, "off": false, "false": false, "no": false,
         "0": false,
     ]
 
-    /// One of the words in any case, or an unambiguous prefix of one; nil for anything else.
+    /// Returns the Boolean that `text` stands for, or nil if it is not a Boolean. The text may be any of
+    /// `words` or an unambiguous prefix of one, in upper or lower case.
     static func read(_ text: String) -> Bool? {
         let meanings = Set(words.filter { $0.key.hasPrefix(text.lowercased()) }.values)
         return meanings.count == 1 ? meanings.first : nil

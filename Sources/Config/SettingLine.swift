@@ -1,21 +1,23 @@
-/// A line in the syntax of postgresql.conf, as guc-file.l reads it: `key = value` or `key value`, where `#`
-/// begins a comment. It refuses nothing: a strict reader looks at `flaw`.
+/// One line in the syntax of postgresql.conf, parsed as Postgres' guc-file.l does. The line is `key = value`
+/// or `key value`, and `#` begins a comment.
 ///
-/// Its bytes are kept, since they may be in any encoding.
+/// Parsing never fails: a caller that wants to reject syntax errors checks `flaw`. The line's original bytes
+/// are kept, because the file may be in any encoding.
 public struct SettingLine: Sendable {
+    /// A syntax error in the line.
     public enum Flaw: Equatable, Sendable {
         case noKey, noValue, openQuote
-        /// The text that follows the value.
+        /// Unexpected text follows the value. The associated value is that text.
         case rest(String)
     }
 
     public let bytes: [UInt8]
-    /// As it is written; empty for a comment or an empty line.
+    /// The parameter's name as it is written in the line; empty for a comment or a blank line.
     public let key: String
     public let valueBytes: [UInt8]
     public private(set) var flaw: Flaw?
 
-    /// In lower case; nil for a comment or an empty line.
+    /// The parameter's name in lower case; nil for a comment or a blank line.
     public var name: String? { key.isEmpty ? nil : key.lowercased() }
     public var value: String { String(decoding: valueBytes, as: UTF8.self) }
 
@@ -97,7 +99,8 @@ extension [SettingLine] {
         map { $0.name.map(keys.contains) == true ? $0.commentedOut : $0 }
     }
 
-    /// The last value of each setting.
+    /// Maps the name of each parameter in these lines to its value. If a parameter is set more than once, the
+    /// last value wins.
     public var values: [String: String] {
         Dictionary(compactMap { line in line.name.map { ($0, line.value) } }) { $1 }
     }

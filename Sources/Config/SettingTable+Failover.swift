@@ -1,4 +1,5 @@
-/// The settings of leases, failover and switchover.
+/// Declares the agent's settings that control failover, switchover and the primary's lease, with their help
+/// texts.
 extension Setting {
     static let failover = [
         Setting(

@@ -1,5 +1,7 @@
+/// Declares the agent's settings, with their types and help texts. The failover settings are in
+/// SettingTable+Failover.swift.
 extension Setting {
-    /// Every setting, in the order of the manual.
+    /// All settings of the agent, in the order in which the manual lists them.
     public static let all = cluster + standby + node + ports + failover + roles + telling
 
     private static let cluster = [

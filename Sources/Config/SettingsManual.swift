@@ -1,8 +1,10 @@
 import Consensus
 
-/// The texts that are made from the table of settings: sample file, manual page, help, check report.
+/// Generates the texts that document the agent's settings: the sample configuration file, the page in the
+/// manual, the `--help` text and the report of `--check-config`.
 public enum SettingsManual {
-    /// The annotated sample, `etc/matriarch.conf` (`matriarchd --describe-config`).
+    /// The commented sample configuration file, `etc/matriarch.conf`. `matriarchd --describe-config` prints
+    /// it.
     public static var sampleFile: String {
         let head = """
             # Settings of matriarchd, as matriarchd --describe-config prints them.
@@ -21,7 +23,7 @@ public enum SettingsManual {
         return head + "\n" + sections.joined()
     }
 
-    /// `docs/operate/configuration.md`.
+    /// The Markdown text of the manual's page on settings, `docs/operate/configuration.md`.
     public static var page: String {
         let head = """
             # Settings
@@ -48,7 +50,7 @@ public enum SettingsManual {
         return head + "\n" + sections.joined()
     }
 
-    /// The settings part of `matriarchd --help`.
+    /// The part of `matriarchd --help` that lists the settings and their defaults.
     public static var flags: String {
         let width = Setting.all.map(\.key.count).max() ?? 0
         return Setting.Section.allCases.map { section in
@@ -60,7 +62,7 @@ public enum SettingsManual {
         }.joined(separator: "\n\n")
     }
 
-    /// What `matriarchd --check-config` prints when everything is right.
+    /// Returns the text that `matriarchd --check-config` prints when all settings are valid.
     public static func report(on configuration: Configuration, notices: [ConfigurationNotice]) -> String {
         let timings = configuration.timings
         let times = [

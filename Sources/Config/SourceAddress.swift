@@ -1,22 +1,25 @@
-/// The value of `standby_source`: a connection string of libpq, with one host or several.
+/// The parsed value of `standby_source`: a libpq connection string, with one or more hosts, for the external
+/// primary that a standby cluster replicates from.
 public struct SourceAddress: Hashable, Sendable {
     public var hosts: [String]
-    /// One for each host.
+    /// The port of each host, in the same order as `hosts`.
     public var ports: [Int]
     public var user: String
     public var password: Secret?
-    /// The other keywords, which go to libpq as they are.
+    /// The remaining keywords of the connection string, which are passed to libpq unchanged.
     public var parameters: [String: String]
 
     private static let passed = [
         "application_name", "channel_binding", "dbname", "require_auth", "ssl_min_protocol_version",
         "sslcert", "sslcrl", "sslkey", "sslmode", "sslrootcert", "sslsni",
     ]
-    /// The agent finds the primary among the hosts itself.
+    /// The keywords that are accepted but ignored, because the agent itself connects to the hosts and finds
+    /// the primary among them.
     private static let ignored = ["connect_timeout", "target_session_attrs", "replication"]
     private static let mostHosts = 9
 
-    /// What is wrong with a text, to follow its name in a message.
+    /// The reason why a connection string is invalid. The text is worded to follow the name of the setting or
+    /// flag in an error message.
     public struct Problem: Error, CustomStringConvertible { public let description: String }
 
     public static func read(_ text: String) throws(Problem) -> SourceAddress {
@@ -53,7 +56,7 @@ public struct SourceAddress: Hashable, Sendable {
         }
     }
 
-    /// Without the password.
+    /// The connection string in keyword/value form, without the password.
     var text: String {
         let ports = ports.map(String.init).joined(separator: ",")
         let rest = parameters.map { "\($0)=\($1)" }.sorted()

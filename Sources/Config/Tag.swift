@@ -1,19 +1,21 @@
 internal import Consensus
 
-/// The words of `tags`.
+/// Parses and validates the setting `tags`, which controls how the cluster uses a node.
 enum Tag {
-    /// Words that stand alone.
+    /// The Boolean tags, which can be written without a value.
     static let words = ["nofailover", "nosync", "noloadbalance", "clonefrom"]
-    /// Words with a value and a meaning of their own; any other `key=value` is a label.
+    /// The tags that need a value and have a meaning for Matriarch. Any other `key=value` is only a label for
+    /// the operator.
     static let withValue = ["replicatefrom", "priority", "delay"]
 
     static let allowed =
         "nofailover, nosync, noloadbalance, clonefrom, replicatefrom=NODE, priority=N, delay=1h, key=value"
 
-    /// Patroni's name for `priority`.
+    /// Patroni's name for the tag `priority`.
     private static let patroniPriority = "failover_priority"
 
-    /// The tags as all agents read them: a word that is true stands alone, and one that is false is left out.
+    /// Parses a comma-separated list of tags into the normalized form that all agents read. A Boolean tag
+    /// that is true is listed without a value, and one that is false is left out.
     static func list(_ text: String) throws(Refusal) -> [String] {
         var tags: [String] = []
         var seen: Set<String> = []
@@ -23,7 +25,8 @@ enum Tag {
             guard seen.insert(tag).inserted else { throw .bad("names the tag '\(tag)' twice") }
             if tag == entry || Boolean.read(value(of: entry)) == true { tags.append(tag) }
         }
-        // It also stays as a label, for the checks that ask for `tag_failover_priority`.
+        // `failover_priority` is translated to `priority`. It also stays in the list as a label, for HTTP
+        // health checks that filter on `tag_failover_priority`.
         if let label = tags.first(where: { name(of: $0) == patroniPriority }),
             let priority = Int(value(of: label)), !tags.contains(where: { name(of: $0) == "priority" })
         {
@@ -56,7 +59,8 @@ enum Tag {
         guard !name.isEmpty, !value.isEmpty else {
             throw .bad("invalid tag '\(tag)'; write key=value")
         }
-        // Postgres counts the delay in milliseconds, in 32 bits.
+        // The delay is limited to 24 days, because Postgres stores `recovery_min_apply_delay` as milliseconds
+        // in a 32-bit integer.
         if name == "delay", !(1000...24 * 86_400_000).contains(delay(in: [tag])?.milliseconds ?? 0) {
             throw .bad(
                 "invalid tag '\(tag)'; the delay must be a duration such as 1h, from 1s to 24d")

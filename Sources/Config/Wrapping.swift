@@ -1,5 +1,6 @@
 extension String {
-    /// The text in lines of at most `width`, broken at spaces. A longer word has a line of its own.
+    /// Breaks the text at spaces into lines that are at most `width` long, as measured by `length`. A word
+    /// that is longer than `width` gets a line of its own.
     public func wrapped(at width: Int, length: (String) -> Int = \.count) -> [String] {
         var lines: [String] = []
         var line = ""

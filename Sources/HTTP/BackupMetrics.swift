@@ -1,7 +1,8 @@
 internal import Supervision
 
-/// Every member has these from the document and the primary's beacon. They are left out while backups, or
-/// archiving, are off. Of two repositories they tell the worse.
+/// The Prometheus metrics for backups and WAL archiving. Every member exports them, based on the cluster's
+/// shared state and on the primary's heartbeats. A metric is omitted while backups or archiving are off. With
+/// two backup repositories, a metric reports the worse of the two values.
 extension Metric {
     static let backups = [
         Metric("matriarch_backup_configured", .gauge, "1 when the cluster has a backup repository.") {
@@ -64,7 +65,8 @@ extension Metric {
         },
     ]
 
-    /// Left out unless this is a standby cluster.
+    /// The metrics of a standby cluster, which replicates from an external primary (its source). They are
+    /// omitted in an ordinary cluster.
     static let source = [
         Metric(
             "matriarch_source_following", .gauge,

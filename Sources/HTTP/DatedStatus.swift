@@ -2,8 +2,9 @@ internal import Consensus
 internal import Platform
 public import Supervision
 
-/// The JSON of `matriarch status --json` and `/status`: the report, whose scheduled commands have their
-/// `time` as a date besides `at` in seconds. It reads back as a `StatusReport`.
+/// Encodes a `StatusReport` as the JSON of `matriarch status --json` and of `/status`. It adds a readable
+/// date (`time`) to each scheduled command, next to the time in seconds (`at`). The JSON can still be decoded
+/// as a `StatusReport`.
 public struct DatedStatus: Encodable {
     private struct Entry: Encodable {
         let command: ScheduledCommand
@@ -34,6 +35,6 @@ public struct DatedStatus: Encodable {
 }
 
 extension ScheduledCommand {
-    /// `2026-11-21T02:00:00Z`
+    /// The time for which the command is scheduled, in ISO 8601 format, such as `2026-11-21T02:00:00Z`.
     var time: String { WallClock.iso8601((at, 0)).prefix(19) + "Z" }
 }

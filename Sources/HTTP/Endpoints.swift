@@ -1,12 +1,12 @@
 internal import FoundationEssentials
 internal import Supervision
 
-/// Everything that can be asked on 5500. Nothing here changes anything.
+/// The table of all endpoints on the agent's HTTP port (5500 by default). All endpoints are read-only.
 enum Endpoints {
     static let all = checks + documents + LogPlace.endpoints
 
-    /// Names and meanings are Patroni's, stricter where its answers promise too much: 200 on `/primary` is a
-    /// promise that a write will work now.
+    /// The health checks for load balancers. They have the same paths and meanings as in Patroni, but some
+    /// are stricter. For example, `/primary` returns 200 only if a write would succeed right now.
     private static let checks: [HTTPEndpoint] = [
         check("/", "/primary", "/read-write", "/master", "/leader", "200 on the writable primary") {
             $0.isWritable
@@ -70,7 +70,8 @@ enum Endpoints {
             "/explain", summary: "why the current primary was chosen, and which members could take over"
         ) {
             report, request in
-            // What was true when the agent reported last would be told as if it were so now.
+            // If the agent has stopped publishing reports, its last explanation may be out of date and must
+            // not be presented as current.
             guard report.isValid(at: request.now), let explain = report.explain else {
                 return .text(
                     503,
@@ -93,18 +94,20 @@ enum Endpoints {
         },
     ]
 
-    /// The paths that change something in Patroni, and what does that here.
+    /// Maps each path that changes something in Patroni's REST API to the command that does the same in
+    /// Matriarch. The error reply to such a request names that command.
     static let commands = [
         "/config": "matriarch config set KEY=VALUE", "/switchover": "matriarch switchover",
         "/failover": "matriarch failover", "/restart": "matriarch restart",
         "/reinitialize": "matriarch reinit NODE", "/reload": "systemctl reload matriarchd",
     ]
 
-    /// The row for a path. Paths are matched whole: a monitor that asks for something else must not get a
-    /// 200.
+    /// Returns the endpoint for `path`, or nil if there is none. The path must match exactly, so that a
+    /// monitor with a wrong URL never gets a 200.
     static func find(_ path: String) -> HTTPEndpoint? { all.first { $0.paths.contains(path) } }
 
-    /// A row that answers 200 or 503, and says in the body how the node is. The last text is the summary.
+    /// Creates a health check endpoint that returns 200 if `passes` is true and 503 otherwise, with the
+    /// node's status as the body. `words` lists the endpoint's paths, followed by its summary.
     private static func check(
         _ words: String..., passes: @escaping @Sendable (HealthCheck) -> Bool
     ) -> HTTPEndpoint {
@@ -148,12 +151,12 @@ enum Endpoints {
 
     static func encode(_ value: some Encodable) -> [UInt8] {
         let encoder = JSONEncoder()
-        // Positions such as 0/5000148 are to be read by people and simple scripts too.
+        // Slashes are not escaped, so that people and simple scripts can read LSNs such as 0/5000148.
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         do {
             return Array(try encoder.encode(value)) + [UInt8(ascii: "\n")]
         } catch {
-            // Only an infinite number in a report could do that.
+            // Encoding can fail only if a report contains a number that is not finite.
             return Array("{\"error\":\"internal error: the status could not be encoded as JSON\"}\n".utf8)
         }
     }

@@ -1,13 +1,13 @@
 internal import Platform
 
-/// A request as the endpoints see it.
+/// An HTTP request, reduced to what the endpoints need: its path, its query arguments and its arrival time.
 struct HTTPRequest {
     let path: String
     var arguments: [(name: String, value: String)] = []
-    /// When it came: all parts of an answer are about one moment.
+    /// The time at which the request arrived. All parts of the response are computed for this one instant.
     let now: Instant
 
-    /// The first value of an argument.
+    /// Returns the first value of the query argument `name`, or nil if the request has no such argument.
     subscript(name: String) -> String? { arguments.first { $0.name == name }?.value }
 }
 
@@ -25,12 +25,13 @@ struct HTTPResponse: Equatable {
     }
 }
 
-/// One row of the table of what can be asked.
+/// One HTTP endpoint: its paths, a short description, and the function that computes its response.
 struct HTTPEndpoint: Sendable {
     let paths: [String]
     let summary: String
     let answer: @Sendable (HTTPReport, HTTPRequest) -> HTTPResponse
-    /// What only Postgres can answer; nil for all that is known beforehand.
+    /// For an endpoint that must query Postgres, the function that turns the request into an LSN query. It is
+    /// nil for endpoints that are answered from the agent's latest `HTTPReport`.
     var question: (@Sendable (HTTPRequest) throws(BadRequest) -> LogQuestion)?
 }
 

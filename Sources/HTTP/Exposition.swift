@@ -1,6 +1,6 @@
 internal import Supervision
 
-/// Prometheus's text format, as it grows.
+/// Builds the body of a `/metrics` response in Prometheus' text exposition format.
 struct Exposition {
     private(set) var bytes: [UInt8] = []
 
@@ -13,7 +13,10 @@ struct Exposition {
         for sample in samples { line(metric.name + sample.suffix, own + sample.labels, sample.value) }
     }
 
-    /// - Parameter rows: answers to the view's question: labels, then values.
+    /// Adds the metrics of one Postgres statistics view.
+    ///
+    /// - Parameter rows: The result of the view's query. Each row holds the label values, followed by the
+    ///   metric values.
     mutating func add(_ view: PostgresView, _ rows: [[String?]], server: String) {
         let names = view.labelNames
         for (index, column) in view.columns.enumerated() where !rows.isEmpty {
@@ -22,7 +25,8 @@ struct Exposition {
             for row in rows where row.count == names.count + view.columns.count {
                 var labels = zip(names, row).map { ($0, $1 ?? "") }
                 labels.append(("server", server))
-                // Postgres writes numbers as Prometheus reads them.
+                // Postgres prints numbers in a format that Prometheus accepts, so the text is copied
+                // unchanged.
                 line(name, labels, text: row[names.count + index] ?? "NaN")
             }
         }
@@ -57,7 +61,8 @@ struct Exposition {
         guard label.utf8.contains(where: { [UInt8(ascii: "\\"), UInt8(ascii: "\""), 10].contains($0) }) else {
             return label
         }
-        // By scalars: "\r\n" is one character.
+        // The loop runs over Unicode scalars, because Swift treats "\r\n" as one `Character`, whose newline
+        // would not be escaped.
         return label.unicodeScalars.reduce(into: "") { text, scalar in
             switch scalar {
             case "\\": text += "\\\\"

@@ -1,8 +1,9 @@
 internal import Platform
 
-/// Numbers as other programs write them, for texts that machines and people compare with theirs.
+/// Formats numbers and durations for health checks and metrics. The formats match those of other programs, so
+/// that scripts and people can compare the output.
 enum Figures {
-    /// `fixed(0.5, 2)` is "0.50".
+    /// Formats `value` with exactly `places` decimal places. For example, `fixed(0.5, 2)` returns "0.50".
     static func fixed(_ value: Double, _ places: Int) -> String {
         let scale = places == 0 ? 1 : (0..<places).reduce(1) { product, _ in product * 10 }
         let scaled = Int64((abs(value) * Double(scale)).rounded())
@@ -13,7 +14,7 @@ enum Figures {
         return "\(sign)\(scaled / Int64(scale)).\(zeros)\(fraction)"
     }
 
-    /// At most two places, none of them a zero at the end: "860.8", "12".
+    /// Formats `value` with at most two decimal places and no trailing zeros, such as "860.8" or "12".
     static func short(_ value: Double) -> String {
         var text = fixed(value, 2)
         while text.hasSuffix("0") { text.removeLast() }
@@ -21,7 +22,7 @@ enum Figures {
         return text
     }
 
-    /// As Go prints a duration: "950ns", "157.2µs", "6.3ms", "1.25s".
+    /// Formats a duration in the style of the Go language, such as "950ns", "157.2µs", "6.3ms" or "1.25s".
     static func duration(_ length: Duration) -> String {
         let value = Double(max(0, length.nanoseconds))
         switch value {

@@ -1,7 +1,8 @@
 internal import Platform
 internal import Supervision
 
-/// `/flycheck/…`: a line for each thing that was looked at, as Fly's own images answer.
+/// Answers the `/flycheck/…` health checks in the format of Fly.io's Postgres images, with one line of text
+/// for each check.
 enum FlyChecks {
     static func postgres(_ report: HTTPReport, _ request: HTTPRequest) -> HTTPResponse {
         answer(report, request) { $0.postgres(at: $1) }
@@ -11,7 +12,8 @@ enum FlyChecks {
         answer(report, request) { $0.machine(at: $1) }
     }
 
-    /// The bare word that Fly's machinery reads. 500 for a role that is not certain.
+    /// Returns the node's role as a single word, which is the format that Fly.io's platform reads. The status
+    /// is 500 if the role is not certain.
     static func role(_ report: HTTPReport, _ request: HTTPRequest) -> HTTPResponse {
         guard report.isValid(at: request.now) else { return .text(500, "unknown") }
         let line = report.checks.role(at: request.now)

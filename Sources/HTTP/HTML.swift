@@ -1,4 +1,5 @@
-/// HTML in which everything that is put in is escaped, unless it is HTML itself.
+/// A fragment of HTML that is written as a string literal. Every interpolated value is escaped automatically,
+/// unless the value is itself of type `HTML`.
 struct HTML: ExpressibleByStringInterpolation, Sendable {
     private(set) var text: String
 

@@ -1,67 +1,81 @@
 public import Platform
 public import Supervision
 
-/// All that the checks on 5500 are answered from: one immutable value, published by the control thread.
+/// A snapshot of the agent's state, from which the HTTP server answers health checks and status requests. The
+/// agent's control thread publishes a new snapshot whenever it has handled an event.
 ///
-/// Every claim carries the time until which it may be made, because the thread that would take it back may
-/// be stuck: an agent that hangs reads as not writable the moment its lease is over.
+/// The snapshot's claims have expiry times, because a control thread that hangs cannot withdraw them. A hung
+/// agent therefore stops being reported as writable as soon as its lease, the primary's time-limited
+/// permission to accept writes, expires.
 public struct HTTPReport: Sendable {
-    /// Until when this node may call itself the writable primary: lease, open primary and
-    /// write probe all taken into account. `.min` on any other node.
+    /// The time until which this node may be reported as the writable primary. It takes into account the
+    /// lease, whether Postgres accepts writes, and the last test write. It is `.distantPast` on any other
+    /// node.
     public var writableUntil = Deadline.distantPast
-    /// Until when the rest may be believed without a newer report.
+    /// The time until which this snapshot is valid. If no newer one is published by then, the agent is
+    /// considered hung.
     public var validUntil = Deadline.distantPast
     public var state = MemberState.starting
     public var role = MemberRole.none
-    /// `streaming`, or nil. Patroni's other word, `in archive recovery`, takes a `restore_command`, and no
-    /// standby here has one.
+    /// The word `streaming` while this standby streams WAL; otherwise nil. Patroni's other value, `in archive
+    /// recovery`, never occurs, because Matriarch's standbys have no `restore_command`.
     public var replicationState: String?
-    /// How far the local replay is behind the primary; nil when that is not known.
+    /// The number of bytes by which this node's WAL replay is behind the primary; nil if that is unknown.
     public var lagBytes: UInt64?
-    /// How far what was received is behind the primary; nil when that is not known.
+    /// The number of bytes by which the WAL that this node has received is behind the primary; nil if that is
+    /// unknown.
     public var receivedLagBytes: UInt64?
-    /// The lag up to which a replica counts as ready (`maximum_lag_on_failover`).
+    /// The largest lag, in bytes, with which a standby still passes `/readiness`. It is the value of
+    /// `maximum_lag_on_failover`.
     public var readyLagBytes: UInt64 = 16 << 20
-    /// Still a standby, and on its way to become the primary: it belongs into neither pool.
+    /// Whether this standby is being promoted. Load balancers must then treat it as neither a standby nor the
+    /// primary.
     public var isTakingOver = false
-    /// A standby that is not ready, and that readers should leave to others.
+    /// Whether load balancers should send reads to other standbys, because this standby cannot serve reads or
+    /// is not ready.
     public var yieldsReads = false
     public var copy = Copy.uncounted
-    /// The node's own, from the settings.
+    /// The tags of this node, from its setting `tags`.
     public var tags: [String] = []
     public var checks = Checks()
-    /// Until when this primary may go on without a majority; `.min` on any other node.
+    /// The time at which this primary's lease expires unless a majority of the voters renews it. It is
+    /// `.distantPast` on any other node.
     public var leaseUntil = Deadline.distantPast
-    /// The duration of a new lease.
+    /// The full duration of a lease (`lease_duration`), in seconds.
     public var leaseSeconds = 5.0
     public var probes: ProbeSilence?
     public var takeovers = Takeovers()
     public var renewalGaps: Histogram?
     public var proxy: ProxyFigures?
-    /// Nil while nothing is copied to this node.
+    /// The progress of the clone or rewind that is running on this node, in bytes; nil if none is running.
     public var copied: (bytes: UInt64, total: UInt64)?
-    /// The answer of `/explain`, computed on request. Nil before the first report.
+    /// Computes the response to `/explain` on demand. It is nil until the agent has published its first
+    /// snapshot.
     public var explain: (@Sendable () -> Explanation)?
-    /// The cluster-wide settings, computed on request; nil while this node is in no cluster.
+    /// Computes the cluster-wide settings for `/config` on demand. The function returns nil while this node
+    /// is not in a cluster.
     public var config: @Sendable () -> PatroniConfig? = { nil }
-    /// The last sample of Postgres' statistics; nil while it can't be queried.
+    /// The latest sample of Postgres' statistics; nil while Postgres cannot be queried.
     public var statistics: PostgresStatistics?
-    /// The newest that this node recorded, oldest first.
+    /// The most recent events that this node has recorded, oldest first.
     public var events: [any ShownEvent] = []
-    /// The same of all members, as far as this node has heard: each takeover told as one. It is computed on
-    /// request.
+    /// Computes on demand the recent events of all members, as far as this node has received them. The events
+    /// of one failover or switchover are combined into a single event.
     public var news: @Sendable () -> [any ShownEvent] = { [] }
-    /// Called when the page is requested, so that the other members' events are gathered.
+    /// Called whenever the status page is requested, so that the agent fetches the other members' events.
     public var onLook: (@Sendable () -> Void)?
-    /// The HTTP port that members of this cluster have.
+    /// The HTTP port that is used in links to other members. All members are assumed to use the same port.
     public var port: UInt16 = 5500
-    /// Why the node is as it is, for people; shown with each answer.
+    /// A human-readable explanation of the node's current state, which is included in the body of each health
+    /// check; nil if there is none.
     public var reason: String?
     public var status: StatusReport
-    /// Until when `status.writable` may be repeated when it is true.
+    /// The time until which `status.writable`, which says that the cluster has a writable primary, may still
+    /// be reported as true.
     public var statusWritableUntil = Deadline.distantPast
 
-    /// For how many seconds the probes of the local Postgres did not pass.
+    /// How long the agent's two health probes have gone without an answer, in seconds. One probe opens a
+    /// session to the local Postgres, and the other checks the disk.
     public struct ProbeSilence: Sendable {
         public var session: Double
         public var disk: Double
@@ -72,7 +86,8 @@ public struct HTTPReport: Sendable {
         }
     }
 
-    /// What the proxy of this node does, and has done since it started.
+    /// The statistics of this node's proxy: its current numbers of sessions, and its counters since it
+    /// started.
     public struct ProxyFigures: Sendable {
         public var sessions: Int
         public var held: Int
@@ -99,28 +114,32 @@ public struct HTTPReport: Sendable {
         }
     }
 
-    /// What an acknowledged commit has to do with this standby.
+    /// This standby's part in synchronous replication.
     public enum Copy: Sendable {
+        /// Commits never wait for this standby.
         case uncounted
-        /// Enough of several have it, which may or may not be this one.
+        /// This standby is one of several that commits wait for. A given commit may have been confirmed by
+        /// the others only.
         case counted
-        /// No commit is acknowledged before this standby has it.
+        /// Every commit waits for this standby before it is acknowledged.
         case required
     }
 
-    /// A node of which nothing is known yet.
+    /// Creates a snapshot for a node whose state is not known yet. The snapshot is already expired, so all
+    /// health checks fail.
     public init(status: StatusReport) { self.status = status }
 
-    /// What is said for an agent that does not report.
+    /// The message that is shown when the agent has stopped publishing snapshots.
     static let silence = "the agent is not responding, so its status is out of date"
 
     public func isWritable(at now: Instant) -> Bool { isValid(at: now) && now < writableUntil }
     public func isValid(at now: Instant) -> Bool { now < validUntil }
 
-    /// The local Postgres runs and answers.
+    /// Whether the local Postgres is running and responding.
     var isRunning: Bool { !role.isWithoutData && Self.isRunning(state, role) }
 
-    /// The Postgres of a fenced or joining member counts as running only if it is a standby.
+    /// Returns whether a member with this state and role counts as running Postgres. A fenced or joining
+    /// member counts only if its Postgres is a standby.
     static func isRunning(_ state: MemberState, _ role: MemberRole) -> Bool {
         switch state {
         case .started: true
@@ -129,6 +148,6 @@ public struct HTTPReport: Sendable {
         }
     }
 
-    /// The line about this node in its own status.
+    /// This node's own entry in the list of members in `status`; nil if the node is not listed.
     var own: StatusReport.Line? { status.members.first { $0.name == status.node } }
 }

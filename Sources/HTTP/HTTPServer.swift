@@ -2,31 +2,37 @@ internal import CMicroHTTP
 internal import Glibc
 internal import Platform
 
-/// The checks and the status on 5500, answered from memory on threads of their own.
+/// The agent's HTTP server for health checks, status and metrics (port 5500 by default). It runs on its own
+/// threads, and answers from the latest `HTTPReport` in memory.
 ///
-/// Nothing that a client does here reaches the control thread: it only publishes reports.
+/// A client can never block the agent's control thread, because that thread only publishes the reports.
 public final class HTTPServer {
-    /// Bounds per listening address. Connections above the number wait in the kernel's queue.
+    /// The maximum number of connections for each listening address. Further connections wait in the kernel's
+    /// listen queue.
     public static let connectionLimit: UInt32 = 256
-    /// So many of them from one address: a client that forgets to close does not keep the others' checks out.
+    /// The maximum number of connections from one client address. It keeps a client that leaks connections
+    /// from blocking the health checks of other clients.
     public static let connectionsPerAddress: UInt32 = 64
-    /// The most requests that may wait for an LSN: half of the connections that one address may have.
+    /// The maximum number of requests that may wait for an LSN at the same time. It is half of
+    /// `connectionsPerAddress`, which leaves connections free for health checks.
     public static let waitingLimit = 32
-    /// A connection without progress for so many seconds is closed.
+    /// The number of seconds after which an idle connection is closed.
     public static let idleSeconds: UInt32 = 10
-    /// Holds the request's line, its headers and the answer's headers; longer requests are refused (414,
-    /// 431).
+    /// The size of each connection's buffer, in bytes. It must hold the request line, the request headers and
+    /// the response headers. A longer request is refused with status 414 or 431.
     public static let connectionBytes = 16 * 1024
     private static let stackBytes = 1 << 20
 
-    /// The server could not start: which address and port, why, and what would be right.
+    /// The reason why the server could not start. The description names the address and port, the cause, and
+    /// the remedy.
     public struct StartError: Error, CustomStringConvertible {
         public let description: String
-        /// errno; EADDRINUSE when somebody else has the port.
+        /// The value of errno. It is EADDRINUSE if another process is using the port.
         public let code: Int32
     }
 
-    /// What the C callbacks get; lives as long as the servers.
+    /// The state that is passed to libmicrohttpd's C callbacks. It must stay alive as long as the
+    /// libmicrohttpd servers run.
     private final class Context: Sendable {
         let report: @Sendable () -> HTTPReport
         let log: LogSource?
@@ -40,21 +46,25 @@ public final class HTTPServer {
 
     private let context: Context
     private var servers: [OpaquePointer] = []
-    /// The servers that accept no more connections.
+    /// The libmicrohttpd servers that `pause` has stopped from accepting connections. They still serve their
+    /// existing connections.
     private var retired: [OpaquePointer] = []
-    /// The listening sockets. Each server has a duplicate of one.
+    /// The file descriptors of the listening sockets. Each libmicrohttpd server uses a duplicate of one of
+    /// them.
     public private(set) var listeners: [Int32] = []
-    /// The port that is listened on; of use when 0 was asked for.
+    /// The port on which the server listens. If the caller asked for port 0, this is the port that the kernel
+    /// chose.
     public private(set) var port: UInt16
 
-    /// Starts to serve.
+    /// Opens the listening sockets and starts serving requests.
     ///
     /// - Parameters:
-    ///   - listen: `*` for all of IPv4 and IPv6, or one numeric address.
-    ///   - inherited: listening sockets of a previous agent. Those at other addresses are closed.
-    ///   - isPaused: clients wait in the kernel's queue until `resume`.
-    ///   - log: answers requests for LSNs; called on the server's threads, MUST not block.
-    ///   - report: the newest report; called on the server's threads, MUST not block.
+    ///   - listen: The address to listen on: `*` for all IPv4 and IPv6 addresses, or one numeric address.
+    ///   - inherited: Listening sockets that were inherited from the previous agent process. Sockets that are
+    ///     bound to other addresses are closed.
+    ///   - isPaused: If true, clients wait in the kernel's listen queue until `resume` is called.
+    ///   - log: Answers requests for LSNs. It is called on the server's threads, and must not block.
+    ///   - report: Returns the latest report. It is called on the server's threads, and must not block.
     public init(
         listen: String, port: UInt16, inherited: [Int32] = [], isPaused: Bool = false, log: LogSource? = nil,
         report: @escaping @Sendable () -> HTTPReport
@@ -86,7 +96,7 @@ public final class HTTPServer {
 
     deinit { stop() }
 
-    /// Ends all connections. Returns when the threads have ended.
+    /// Closes all connections and listening sockets. The call returns when the server's threads have exited.
     public func stop() {
         context.held.stop()
         for server in servers + retired { cmicrohttp_stop(server) }
@@ -94,7 +104,8 @@ public final class HTTPServer {
         (servers, retired, listeners) = ([], [], [])
     }
 
-    /// Leaves new clients in the kernel's queue, and goes on answering the connected ones.
+    /// Stops accepting connections, so that new clients wait in the kernel's listen queue. Clients that are
+    /// already connected are still served.
     public func pause() {
         for server in servers { cmicrohttp_quiesce(server) }
         retired += servers
@@ -137,7 +148,8 @@ public final class HTTPServer {
         settings.connection_bytes = Self.connectionBytes
         settings.stack_bytes = Self.stackBytes
         settings.context = Unmanaged.passUnretained(context).toOpaque()
-        // Clients that leave or talk nonsense; the library would print it to stderr.
+        // libmicrohttpd's messages about clients that disconnect or send malformed requests are discarded.
+        // Without this callback, the library would print them to stderr.
         settings.complain = { _, _ in }
         settings.answer = { pointer, method, path, request in
             guard let pointer, let method, let path, let request else { return }
@@ -150,7 +162,7 @@ public final class HTTPServer {
         return cmicrohttp_start(&settings)
     }
 
-    // MARK: One request
+    // MARK: Handling a request
 
     private static let methods = "GET, HEAD, OPTIONS"
 

@@ -1,15 +1,15 @@
 internal import Supervision
 
-/// One request for a check, with what it is answered from.
+/// Evaluates one health check request, such as `/primary` or `/replica`, against the agent's latest report.
 ///
-/// Names and meanings are Patroni's, stricter where its answers promise too much.
+/// The checks have the same names and meanings as in Patroni, but some are stricter.
 struct HealthCheck {
     let report: HTTPReport
     let request: HTTPRequest
 
-    /// A write works here now.
+    /// Whether this node is the primary and a write would succeed right now.
     var isWritable: Bool { report.isWritable(at: request.now) }
-    /// The agent works, whatever Postgres does.
+    /// Whether the agent is responsive, regardless of the state of Postgres.
     var isAlive: Bool { report.isValid(at: request.now) }
     var isRunning: Bool { isAlive && report.isRunning }
 
@@ -18,7 +18,8 @@ struct HealthCheck {
             && report.status.leader == report.status.node
     }
 
-    /// A standby that may be read from, within what the request asks for.
+    /// Whether this node is a standby that may serve reads, and matches the request's filters on tags,
+    /// replication state and lag.
     var isReplica: Bool {
         guard isRunning, report.role == .replica, !report.isTakingOver, !report.yieldsReads,
             !report.tags.contains("noloadbalance"), hasTags
@@ -27,10 +28,11 @@ struct HealthCheck {
         return request["lag"].map { isWithin($0, report.lagBytes) } ?? true
     }
 
-    /// It is a synchronous standby. One that is not streaming may have been dropped from the synchronous
-    /// set since its last heartbeat.
+    /// Whether this node is a streaming synchronous standby. Streaming is required because a standby that has
+    /// stopped streaming may have been removed from the synchronous standbys since the last heartbeat it
+    /// received.
     var isCounted: Bool { isReplica && isStreaming && report.copy != .uncounted }
-    /// It has every acknowledged commit.
+    /// Whether this node is a standby that every commit waits for, so that it has all acknowledged commits.
     var isSynchronous: Bool { isReplica && isStreaming && report.copy == .required }
     var isAsynchronous: Bool { isReplica && report.copy == .uncounted }
 
@@ -43,13 +45,15 @@ struct HealthCheck {
 
     private var isStreaming: Bool { report.replicationState == "streaming" }
 
-    /// An unreadable limit or an unknown lag fails the check.
+    /// Returns whether `lag` is at most the size given in `text`. Returns false if `text` cannot be parsed or
+    /// the lag is unknown.
     private func isWithin(_ text: String, _ lag: UInt64?) -> Bool {
         guard let limit = Self.bytes(text), let lag else { return false }
         return lag <= limit
     }
 
-    /// Every `tag_NAME=VALUE` must be a tag of this node; one without a value reads `true`.
+    /// Whether this node has all the tags that the request requires with `tag_NAME=VALUE` arguments. A node's
+    /// tag without a value counts as having the value `true`.
     private var hasTags: Bool {
         request.arguments.filter { $0.name.hasPrefix("tag_") }.allSatisfy { name, value in
             Self.tags(report.tags).contains { "tag_" + $0.name == name && $0.value == value }
@@ -63,7 +67,8 @@ struct HealthCheck {
         }
     }
 
-    /// "1048576", "16MB", "1 GB": the units of postgresql.conf.
+    /// Parses a size with the units of postgresql.conf, such as "1048576", "16MB" or "1 GB", into bytes.
+    /// Returns nil if the text is not a valid size.
     static func bytes(_ text: String) -> UInt64? {
         let digits = text.prefix { $0.isASCII && $0.isNumber }
         guard let number = UInt64(digits) else { return nil }

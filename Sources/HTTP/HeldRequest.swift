@@ -1,25 +1,29 @@
 internal import CMicroHTTP
 internal import Synchronization
 
-/// A request that is answered later, and takes no thread until then.
+/// An HTTP request that is suspended until its response is available. It does not occupy a thread while it
+/// waits.
 final class HeldRequest: Sendable {
     private enum State {
         case new
-        /// The library's handle, as a number: it may be used from any thread.
+        /// The request is suspended. The value is libmicrohttpd's handle for it, stored as an integer so that
+        /// any thread may use it.
         case waiting(UInt)
         case answered(HTTPResponse)
     }
 
     private let state = Mutex(State.new)
 
-    /// On the server's thread, while the request is being looked at.
+    /// Suspends the request. This must be called on the server's thread, from within the request handler.
     func hold(_ request: OpaquePointer) {
-        // Released when the request is over.
+        // This object is retained here, and the server's `release` callback releases it when the request has
+        // ended.
         let handle = cmicrohttp_hold(request, Unmanaged.passRetained(self).toOpaque())
         state.withLock { $0 = .waiting(UInt(bitPattern: handle)) }
     }
 
-    /// The first answer counts. From any thread.
+    /// Sets the response and resumes the request. Any thread may call this method, and only the first call
+    /// has an effect.
     func answer(_ response: HTTPResponse) {
         let handle: UInt? = state.withLock { state in
             guard case .waiting(let handle) = state else { return nil }
@@ -36,7 +40,8 @@ final class HeldRequest: Sendable {
     }
 }
 
-/// The waiting requests. Their limit leaves room for checks, and all are answered when the server stops.
+/// The set of all suspended requests. It limits their number, so that connections remain free for health
+/// checks, and it answers all of them when the server stops.
 final class HeldRequests: Sendable {
     private struct State {
         var requests: [ObjectIdentifier: HeldRequest] = [:]
@@ -48,7 +53,9 @@ final class HeldRequests: Sendable {
 
     init(limit: Int) { self.limit = limit }
 
-    /// - Returns: false when too many wait already.
+    /// Suspends `request` and adds it to the set.
+    ///
+    /// - Returns: False if the limit is reached or the server is stopping. The request is then not suspended.
     func hold(_ request: OpaquePointer, _ held: HeldRequest) -> Bool {
         state.withLock { state in
             guard !state.isStopping, state.requests.count < limit else { return false }
@@ -59,7 +66,8 @@ final class HeldRequests: Sendable {
     }
 
     func answer(_ held: HeldRequest, _ response: HTTPResponse) {
-        // Under the lock: when `stop` has it, nobody is at the library any more.
+        // The request is resumed while the lock is held. Once `stop` has taken the lock, no other thread can
+        // therefore still be calling into libmicrohttpd.
         state.withLock { state in
             state.requests.removeValue(forKey: ObjectIdentifier(held))
             held.answer(response)

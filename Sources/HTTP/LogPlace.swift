@@ -1,20 +1,23 @@
 public import Platform
 public import Supervision
 
-/// Asks for the LSN of this node: up to where a primary has written, or a standby has replayed.
+/// A request for this node's LSN, which is the last LSN written on a primary, or the last LSN replayed on a
+/// standby.
 public struct LogQuestion: Hashable, Sendable {
-    /// The request is answered when this LSN is reached; nil asks for the current LSN.
+    /// The LSN to wait for before answering; nil to get the current LSN without waiting.
     public let target: LSN?
     public let deadline: Deadline
 }
 
-/// Calls back once, from any thread, a moment after the deadline at the latest.
+/// A function that answers a `LogQuestion` asynchronously. It must call `answer` exactly once, from any
+/// thread, and no later than shortly after the question's deadline.
 public typealias LogSource =
     @Sendable (LogQuestion, _ answer: @escaping @Sendable (WALAnswer) -> Void) -> Void
 
-/// `/lsn` and `/lsn/wait`: reading one's own writes from a standby.
+/// The endpoints `/lsn` and `/lsn/wait`. An application uses them to read its own writes from a standby: it
+/// gets the primary's LSN, and waits until the standby has replayed that LSN.
 enum LogPlace {
-    /// The timeout for the current LSN, which Postgres gives at once unless it hangs.
+    /// The timeout for reading the current LSN. Postgres answers immediately unless it hangs.
     private static let timeout = Duration.seconds(2)
     private static let (usual, longest) = (Duration.seconds(5), Duration.seconds(60))
 
@@ -58,7 +61,8 @@ enum LogPlace {
     }
 }
 
-/// What is wrong with a request, and what would be right.
+/// An invalid HTTP request, which is answered with status 400. The text says what is wrong and how to correct
+/// it.
 struct BadRequest: Error {
     let text: String
     init(_ text: String) { self.text = text }

@@ -2,18 +2,21 @@ internal import Glibc
 internal import Platform
 public import Supervision
 
-/// What Fly's `vm` check looks at, with its limits and its words.
+/// Checks the machine's disk space, load and resource pressure for `/flycheck/vm`. The limits and the wording
+/// are those of the `vm` check in Fly.io's Postgres images.
 public enum MachineChecks {
-    /// Less free space than this part of the disk fails the check.
+    /// The fraction of the disk that must be free for the check to pass.
     static let leastFree = 0.1
-    /// More than so many runnable processes per processor, over 1, 5 and 15 minutes.
+    /// The highest load average per CPU that passes the check, for the averages over 1, 5 and 15 minutes.
     static let mostLoad: [(minutes: Int, limit: Double, word: String)] = [
         (1, 10, "very high"), (5, 4, "high"), (15, 2, "high"),
     ]
-    /// More than so many per cent of the time spent waiting.
+    /// The highest percentage of time spent waiting for memory, CPU or I/O (Linux pressure stall information)
+    /// that passes the check.
     static let mostPressure = 10.0
 
-    /// Looks at the machine. May take as long as a disk that hangs: on a thread of its own only.
+    /// Runs all checks of the machine, using the disk that holds `directory`. The call blocks if that disk
+    /// hangs, so it must run on a dedicated thread.
     public static func look(at directory: String) -> [CheckLine] {
         [
             timed("checkDisk") { () throws(SystemError) in
@@ -36,7 +39,7 @@ public enum MachineChecks {
             }
     }
 
-    /// How full the disk of a primary is.
+    /// Checks how full the primary's disk is. `directory` is a path on that disk.
     public static func capacity(of directory: String) -> CheckLine {
         timed("disk-capacity") { () throws(SystemError) in
             let space = try Files.space(at: directory)
@@ -67,7 +70,9 @@ public enum MachineChecks {
         return (part >= leastFree, text)
     }
 
-    /// - Parameter text: of /proc/loadavg.
+    /// Checks the load averages.
+    ///
+    /// - Parameter text: The contents of /proc/loadavg.
     static func load(_ text: String, processors: Int) -> Finding {
         let averages = text.split(separator: " ").prefix(3).compactMap { Double($0) }
         guard averages.count == 3 else { return (false, "/proc/loadavg can't be read: \(text)") }
@@ -75,13 +80,16 @@ public enum MachineChecks {
             let shown = Figures.fixed(average, 2)
             return (false, "\(most.minutes) minute load average is \(most.word): \(shown)")
         }
-        // The longest first, as the original prints them.
+        // The 15-minute average is printed first, as in Fly.io's own check.
         return (
             true, "load averages: " + averages.reversed().map { Figures.fixed($0, 2) }.joined(separator: " ")
         )
     }
 
-    /// - Parameter text: of /proc/pressure/NAME: "some avg10=0.00 avg60=1.55 avg300=0.40 total=…".
+    /// Checks how much time processes have spent waiting for the resource `name`.
+    ///
+    /// - Parameter text: The contents of /proc/pressure/NAME, such as "some avg10=0.00 avg60=1.55 avg300=0.40
+    ///   total=…".
     static func pressure(_ text: String, on name: String) -> Finding {
         let words = text.split(separator: "\n").first?.split(separator: " ") ?? []
         func share(_ seconds: Int) -> Double? {

@@ -1,13 +1,15 @@
 internal import Platform
 internal import Supervision
 
-/// What metrics are made from: one report at one moment.
+/// The data from which one Prometheus scrape is answered: the agent's latest report, the current time, and
+/// the resource usage of this process.
 struct Scrape {
     let report: HTTPReport
     let now: Instant
     let process: ProcessFigures
 
-    /// None that are too old to say something about now.
+    /// The latest statistics of Postgres; nil if there are none, or if they are too old to describe the
+    /// present.
     var statistics: PostgresStatistics? {
         report.statistics.flatMap { now - $0.takenAt < PostgresStatistics.validity ? $0 : nil }
     }
@@ -17,13 +19,15 @@ struct Scrape {
     }
 }
 
-/// One row of the table of Matriarch's own metrics; the manual's page is made from it too.
+/// The definition of one of Matriarch's own Prometheus metrics. The manual's page on metrics is generated
+/// from these definitions too.
 struct Metric: Sendable {
     enum Kind: String, Sendable { case counter, gauge, histogram }
 
     struct Sample {
         var labels: [(String, String)] = []
-        /// What a histogram's lines add to the name.
+        /// The suffix that is appended to the metric's name for a histogram sample, such as `_bucket`; empty
+        /// for other metrics.
         var suffix = ""
         var value: Double
     }
@@ -31,15 +35,16 @@ struct Metric: Sendable {
     let name: String
     let kind: Kind
     let help: String
-    /// Names of the labels, for the manual.
+    /// The names of the metric's labels, which are listed in the manual.
     let labels: [String]
-    /// None while there is nothing to tell.
+    /// Computes the metric's current samples. It returns an empty array while the metric has no value.
     let samples: @Sendable (Scrape) -> [Sample]
 
-    /// Those have the labels `cluster` and `node` too.
+    /// Whether the metric also gets the labels `cluster` and `node`. This applies to all metrics whose name
+    /// begins with `matriarch_`.
     var isOfCluster: Bool { name.hasPrefix("matriarch_") }
 
-    /// One number without labels.
+    /// Creates a metric that has a single value and no labels of its own.
     init(_ name: String, _ kind: Kind, _ help: String, value: @escaping @Sendable (Scrape) -> Double?) {
         self.init(name, kind, help, labels: []) { scrape in value(scrape).map { [Sample(value: $0)] } ?? [] }
     }
@@ -55,7 +60,8 @@ struct Metric: Sendable {
         self.samples = samples
     }
 
-    /// One number for each member that has one.
+    /// Returns a gauge with one sample for each member for which `value` is not nil. The label `member` holds
+    /// the member's name.
     static func ofMembers(
         _ name: String, _ help: String, value: @escaping @Sendable (StatusReport.Line) -> Double?
     ) -> Metric {
@@ -66,7 +72,8 @@ struct Metric: Sendable {
         }
     }
 
-    /// 1 for the word that holds now, 0 for the others.
+    /// Returns a gauge with one sample for each of `words`. The sample is 1 for the word that `holds`
+    /// returns, and 0 for all others.
     static func oneOf(
         _ name: String, _ help: String, label: String, _ words: [String],
         holds: @escaping @Sendable (Scrape) -> String
@@ -90,7 +97,8 @@ extension Histogram {
     }
 }
 
-/// What the kernel says of this process; read from memory, never from a disk.
+/// The resource usage of the agent's process, as the kernel reports it. Reading it never touches a disk, so a
+/// hung disk cannot block a scrape.
 struct ProcessFigures {
     var cpuSeconds: Double?
     var residentBytes: Double?

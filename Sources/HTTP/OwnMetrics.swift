@@ -1,7 +1,8 @@
 internal import Consensus
 internal import Supervision
 
-/// Matriarch's own metrics. Those of Postgres are in `PostgresView.all`.
+/// The table of Matriarch's own Prometheus metrics. The metrics that come from Postgres' statistics views are
+/// in `PostgresView.all`.
 extension Metric {
     static let all = node + cluster + backups + source + events + proxy + copy + process
 
@@ -273,7 +274,7 @@ extension Metric {
 extension Scrape {
     fileprivate var voters: [StatusReport.Line] { report.status.members.filter(\.voter) }
 
-    /// As `/flycheck/…` answers at this moment.
+    /// The names of the health checks that `/flycheck/…` would report as failing at the time of this scrape.
     fileprivate var failingChecks: [String] {
         guard report.isValid(at: now) else { return Checks.Name.allCases.map(\.rawValue) }
         return report.checks.failing(at: now)

@@ -1,7 +1,7 @@
 internal import Platform
 internal import Supervision
 
-/// The members in their regions, and what happened.
+/// Renders two sections of the status page: the members, grouped by region, and the recent events.
 extension Page {
     var cluster: HTML {
         let home = report.status.primaryRegion
@@ -39,7 +39,7 @@ extension Page {
             """
     }
 
-    /// The same page as that member draws it.
+    /// Returns the URL of the status page that the given member serves.
     private func address(_ line: StatusReport.Line) -> String {
         let host = line.address.contains(":") ? "[\(line.address)]" : line.address
         return "http://\(host):\(report.port)/ui"
@@ -52,7 +52,8 @@ extension Page {
         return line.serving ? "good" : "wait"
     }
 
-    /// In a region with a cascading standby, only that one streams from the primary.
+    /// Returns the name of the member from which the given standby streams WAL. That is the primary, unless
+    /// the standby streams from a cascading standby.
     private func upstream(_ line: StatusReport.Line) -> String? { line.upstream ?? report.status.primary }
 
     private func role(_ line: StatusReport.Line, _ isPrimary: Bool) -> String {
@@ -86,11 +87,12 @@ extension Page {
         }
     }
 
-    // MARK: what happened
+    // MARK: Recent events
 
     private static let eventsShown = 15
 
-    /// Refused commands are left out: they changed nothing, and `matriarch events` has them.
+    /// The section with the most recent events, newest first. Refused commands are left out because they
+    /// changed nothing; `matriarch events` still lists them.
     var events: HTML {
         let history = report.news().filter { $0.kind != EventKind.refused.rawValue }
         let newest = history.suffix(Self.eventsShown).reversed().map { event -> HTML in

@@ -1,5 +1,6 @@
 internal import Supervision
 
+/// Renders the list of current alarms and warnings on the status page.
 extension Page {
     func problemList() -> HTML {
         let items = (isValid ? report.status.problemList : []).map { problem -> HTML in

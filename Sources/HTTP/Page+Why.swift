@@ -1,6 +1,7 @@
 internal import Supervision
 
-/// What `matriarch explain` says: why things are as they are, and what the next loss would do.
+/// Renders the output of `matriarch explain` on the status page: which members could take over as primary,
+/// and what would happen if a machine or a zone were lost.
 extension Page {
     var why: HTML {
         guard isValid, let told = report.explain?() else { return "<section id=\"why\"></section>" }

@@ -1,8 +1,10 @@
 internal import Platform
 internal import Supervision
 
-/// `/ui`: the cluster for people, whole without JavaScript. With it the page asks for itself each second and
-/// puts in what has changed, so that there is one place where it is drawn.
+/// Renders the cluster's status page, `/ui`, as HTML that is complete without JavaScript.
+///
+/// With JavaScript, the page fetches itself again every second and replaces the parts that have changed. All
+/// rendering is therefore done here, and none in the script.
 struct Page {
     let report: HTTPReport
     let now: Instant
@@ -19,7 +21,8 @@ struct Page {
         return HTTPResponse(status: 200, type: "text/html; charset=utf-8", body: Array(page.html.text.utf8))
     }
 
-    /// Nothing may come from elsewhere, whatever stands in a name or a reason.
+    /// The page's Content-Security-Policy. It forbids loading anything from another origin, even if a
+    /// member's name or a message were to inject HTML.
     private static let policy = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'"
 
     var html: HTML {
@@ -55,8 +58,10 @@ struct Page {
         """
     }
 
-    // MARK: the answer at 3 a.m.
+    // MARK: Overall verdict
 
+    /// The headline of the page, which says whether writes work. `tone` is the CSS class that sets its
+    /// colour.
     private struct Verdict {
         let tone: String
         let title: String
@@ -130,7 +135,7 @@ struct Page {
         (status.scheduled ?? []).map { "<p>Scheduled: \($0.text) at \($0.time).</p>" }
     }
 
-    // MARK: facts
+    // MARK: Key figures
 
     private var facts: HTML {
         let voters = status.members.filter(\.voter)
@@ -150,7 +155,8 @@ struct Page {
         return left < 0 ? "the quorum is lost" : String(left)
     }
 
-    /// In seconds. Only the primary knows it to the moment: of another's lease it is what was last heard.
+    /// The time left on the primary's lease (its permission to accept writes), in seconds; nil if it is
+    /// unknown. The value is exact only on the primary. Other members show the last value that they received.
     private var leaseLeft: Double? {
         if report.leaseUntil > now { return (report.leaseUntil - now) / .seconds(1) }
         guard isValid, status.primary != status.node else { return nil }

@@ -1,8 +1,10 @@
 public import Consensus
 public import Supervision
 
-/// `/config`: the cluster-wide settings under the names of Patroni's dynamic configuration.
+/// The response to `/config`: the cluster-wide settings, under the names that Patroni's dynamic configuration
+/// uses.
 public struct PatroniConfig: Encodable, Sendable {
+    /// The `postgresql` section of Patroni's configuration.
     private struct Postgres: Encodable {
         let parameters: [String: Value]
         let usesRewind = true
@@ -15,7 +17,8 @@ public struct PatroniConfig: Encodable, Sendable {
         }
     }
 
-    /// A whole number is written as one, unless that would change its digits: `0600` is octal to Postgres.
+    /// The value of a Postgres parameter. An integer is encoded as a JSON number, unless that would change
+    /// its digits. For example, `0600` stays a string, because Postgres reads it as octal.
     private struct Value: Encodable {
         let text: String
 
@@ -43,12 +46,14 @@ public struct PatroniConfig: Encodable, Sendable {
         case isStrict = "synchronous_mode_strict"
     }
 
-    /// - Parameter parameters: the settings of Postgres that anybody may read.
+    /// Translates Matriarch's settings to their Patroni equivalents.
+    ///
+    /// - Parameter parameters: The Postgres parameters to show. They must be safe for anybody to read.
     public init(
         timings: Timings, mode: Durability.Mode, maximumLagOnFailover: UInt64, isPaused: Bool,
         parameters: [PostgresSetting]
     ) {
-        // Patroni's times are whole seconds, and none is 0.
+        // Patroni's times are whole seconds and never 0, so each time is rounded, to at least 1.
         func seconds(_ length: Duration) -> Int64 { max(1, (length.milliseconds + 500) / 1000) }
         ttl = seconds(timings.lease)
         loopWait = seconds(timings.heartbeat)

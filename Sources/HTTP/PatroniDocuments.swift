@@ -2,12 +2,14 @@ internal import Consensus
 internal import Supervision
 internal import Synchronization
 
-/// The JSON that scripts written for Patroni read.
+/// Builds the JSON responses that are compatible with Patroni's REST API, so that scripts written for Patroni
+/// keep working.
 enum PatroniDocuments {
-    /// What `node` said last: checks come by the hundred, and most find nothing changed.
+    /// A cache of the last result of `node`. Health checks arrive by the hundred and the status rarely
+    /// changes, so the JSON is encoded again only after a change.
     private static let lastNode = Mutex<(document: NodeDocument, body: [UInt8])?>(nil)
 
-    /// `/patroni`, and the body of every check.
+    /// Returns the JSON for `/patroni`, which is also the body of every health check.
     static func node(_ report: HTTPReport, _ now: Instant) -> [UInt8] {
         let document = nodeDocument(report, now)
         if let last = lastNode.withLock({ $0 }), last.document == document { return last.body }
@@ -44,7 +46,9 @@ enum PatroniDocuments {
                 version: line?.agentVersion, scope: report.status.cluster, name: report.status.node))
     }
 
-    /// A primary whose lease is over is none, whatever the last report said.
+    /// Returns the explanation of the node's state for the `reason` field. It takes the current time into
+    /// account, because the report itself or the primary's lease may have expired since the report was
+    /// published.
     private static func reason(_ report: HTTPReport, _ now: Instant) -> String? {
         if !report.isValid(at: now) { return HTTPReport.silence }
         if report.role == .primary, !report.isWritable(at: now) {
@@ -62,7 +66,7 @@ enum PatroniDocuments {
         return received - min(received, lag - receivedLag)
     }
 
-    /// `/cluster`.
+    /// Returns the response to `/cluster`, which lists the status of all members.
     static func cluster(_ report: HTTPReport, _ now: Instant) -> some Encodable {
         let status = report.status
         let members = status.members.map { line in
@@ -86,7 +90,8 @@ enum PatroniDocuments {
         return status.scheduled?.first { $0.kind == .restart && ($0.member?.name ?? line.name) == line.name }
     }
 
-    /// `/history`: timeline, where it ended, why.
+    /// Returns the response to `/history`, which lists each earlier timeline, the LSN at which it ended, and
+    /// the reason.
     static func history(_ report: HTTPReport) -> some Encodable { report.statistics?.history ?? [] }
 
     private static func role(_ line: StatusReport.Line, _ status: StatusReport) -> String {
@@ -115,14 +120,15 @@ enum PatroniDocuments {
         }
     }
 
-    /// "15.18" is 150018.
+    /// Converts a version text to Postgres' numeric form. For example, "15.18" becomes 150018.
     static func serverVersion(_ text: String) -> Int? {
         let parts = text.split(separator: ".").map { Int($0) }
         guard parts.count == 2, let major = parts[0], let minor = parts[1] else { return nil }
         return major * 10_000 + minor
     }
 
-    /// Patroni's are of any type: what reads as a truth value or a number is written as one.
+    /// Converts a member's tags to a JSON object. Patroni's tags are typed, so a value that looks like a
+    /// Boolean or a number is encoded as one.
     private static func tags(_ tags: [String]) -> [String: TagValue] {
         Dictionary(HealthCheck.tags(tags).map { ($0.name, TagValue($0.value)) }) { first, _ in first }
     }
@@ -151,6 +157,7 @@ private enum TagValue: Encodable, Equatable {
     }
 }
 
+/// The JSON object that `/patroni` returns: the status of this node, in Patroni's format.
 private struct NodeDocument: Encodable, Equatable {
     struct Positions: Encodable, Equatable {
         let location: UInt64?
@@ -204,6 +211,7 @@ private struct NodeDocument: Encodable, Equatable {
     }
 }
 
+/// The JSON object that `/cluster` returns: the status of all members, in Patroni's format.
 private struct ClusterDocument: Encodable {
     struct Member: Encodable {
         let name: String

@@ -1,13 +1,13 @@
 public import Platform
 public import Supervision
 
-/// What Postgres said of itself when it was last asked. Put into text by whoever asks, once, and not by each
-/// scrape.
+/// One sample of Postgres' statistics. The sample is converted to Prometheus' text format once, when it is
+/// taken, so that each scrape only has to copy the text.
 public struct PostgresStatistics: Sendable {
-    /// One question's rows, and how long it took.
+    /// The rows that one query returned, and how long the query took.
     public typealias Answer = (rows: [[String?]], took: Duration)
 
-    /// A row of `pg_stat_replication`; the keys are the view's columns.
+    /// One row of `pg_stat_replication`. The JSON keys are the names of the view's columns.
     struct Receiver: Encodable, Equatable, Sendable {
         let user: String?
         let name: String?
@@ -27,18 +27,21 @@ public struct PostgresStatistics: Sendable {
     }
 
     let takenAt: Instant
-    /// As long as a check may go by it.
+    /// How long a sample may be used after it was taken. It is the same limit as for the data of health
+    /// checks.
     static let validity = CheckSample.validity
 
-    /// "U used, R reserved, M max", as Fly's check says it.
+    /// The result of the health check `connections`, in Fly.io's wording: "U used, R reserved, M max".
     public let connections: CheckLine
     let postmasterStart: String?
     let replication: [Receiver]
-    /// Timeline, where it ended, why.
+    /// The lines of the current timeline's history file.
     let history: [HistoryLine]
-    /// For each view: its rows, and those in Prometheus's text format.
+    /// For each statistics view in `PostgresView.all`, the rows that its query returned and the same rows in
+    /// Prometheus' text format.
     private let views: [(rows: [[String?]], text: [UInt8])]
-    /// Is called by each scrape.
+    /// Called on every scrape, so that the agent knows that somebody reads the statistics and keeps them
+    /// fresh.
     public var onScrape: @Sendable () -> Void = {}
 
     func scrape() -> [UInt8] {
@@ -61,17 +64,21 @@ public struct PostgresStatistics: Sendable {
         from pg_stat_replication order by application_name
         """
 
-    /// What to ask; `init` takes the answers in the same order.
+    /// Returns the SQL queries that make up one sample on the given major version. `init` expects their
+    /// results in the same order.
     public static func questions(major: Int) -> [(statement: String, isCostly: Bool)] {
         ownQuestions.map { ($0, false) } + PostgresView.all.map { ($0.question(major: major), $0.isCostly) }
     }
 
     private static let ownQuestions = [connectionsQuestion, serverQuestion, receiversQuestion]
 
+    /// Builds a sample from query results. Returns nil if the results do not have the expected shape.
+    ///
     /// - Parameters:
-    ///   - answers: to `questions`.
-    ///   - server: address and port, for the label that postgres_exporter puts on everything.
-    ///   - last: the sample before, whose text is taken where the rows are the same.
+    ///   - answers: The results of the queries from `questions`.
+    ///   - server: The server's address and port, for the `server` label that postgres_exporter puts on every
+    ///     metric.
+    ///   - last: The previous sample. Its text is reused for each view whose rows have not changed.
     public init?(_ answers: [Answer], server: String, after last: Self? = nil, at now: Instant) {
         guard answers.count == Self.ownQuestions.count + PostgresView.all.count,
             let slots = answers[0].rows.first, slots.count == 3,
@@ -99,7 +106,8 @@ public struct PostgresStatistics: Sendable {
     }
 }
 
-/// A line of a timeline's history file, as Patroni shows it: `[1, 83886080, "no recovery target specified"]`.
+/// One line of a timeline history file. It is encoded as a JSON array, as in Patroni: `[1, 83886080, "no
+/// recovery target specified"]`.
 struct HistoryLine: Encodable, Sendable, Equatable {
     let timeline: UInt32
     let end: UInt64

@@ -1,11 +1,12 @@
-/// A view of Postgres's statistics as metrics: names, labels and meanings are postgres_exporter's, so that
-/// dashboards and alerts made for it go on working.
+/// Defines how one of Postgres' statistics views is exported as Prometheus metrics. The names, labels and
+/// meanings are the same as in postgres_exporter, so that dashboards and alerts made for that exporter keep
+/// working.
 struct PostgresView: Sendable {
     struct Column: Sendable {
         let name: String
         let kind: Metric.Kind
         let help: String
-        /// What to select; the column of that name when nil.
+        /// The SQL expression for the value; nil to select the view's column `name`.
         let expression: String?
 
         init(_ name: String, _ kind: Metric.Kind, _ help: String, as expression: String? = nil) {
@@ -16,25 +17,27 @@ struct PostgresView: Sendable {
         }
     }
 
-    /// What the names of its metrics begin with.
+    /// The prefix of the names of this view's metrics, such as `pg_stat_database`.
     let prefix: String
     let labels: [String]
     let columns: [Column]
-    /// What comes after `from`.
+    /// The SQL that follows the keyword `from` in the query.
     let source: String
-    /// What stands in its place from PostgreSQL 17 on; nil where the same does.
+    /// The SQL that replaces `source` on PostgreSQL 17 and later; nil if `source` works on all versions.
     var sourceSince17: String?
-    /// Asking takes long where there are many tables.
+    /// Whether the query is slow on a server with many tables.
     var isCostly = false
 
-    /// Labels first, then a value for each column. It only reads, and works on a primary and a standby.
+    /// Returns the SQL query for this view. It selects the labels first, and then one value for each of
+    /// `columns`. The query is read-only, and works on both a primary and a standby.
     func question(major: Int) -> String {
         let source = major >= 17 ? sourceSince17 ?? source : source
         let values = columns.map { column in column.expression ?? column.name }
         return "select \((labels + values).joined(separator: ", ")) from \(source)"
     }
 
-    /// "coalesce(datname, '') as datname" and "d.datname" are labels named `datname`.
+    /// The label names, each taken from the last word of its SQL expression. For example, both
+    /// "coalesce(datname, '') as datname" and "d.datname" give `datname`.
     var labelNames: [String] {
         labels.map { expression in String(expression.split { $0 == " " || $0 == "." }.last ?? "") }
     }

@@ -1,12 +1,13 @@
 public import Supervision
 
-/// An event as `/events` and the page show it. The daemon's own kind of event is one.
+/// An entry of the cluster's event history, as `/events` and the status page display it. The agent's own
+/// event type conforms to this protocol.
 public protocol ShownEvent: Encodable, Sendable {
-    /// ISO 8601.
+    /// The time of the event, in ISO 8601 format.
     var time: String { get }
-    /// The node that recorded it.
+    /// The name of the node that recorded the event.
     var node: String { get }
-    /// The raw value of an `EventKind`, or a kind that only a newer agent knows.
+    /// The kind of the event. It is the raw value of an `EventKind`, or a kind that only a newer agent knows.
     var kind: String { get }
     var level: String { get }
     var text: String { get }

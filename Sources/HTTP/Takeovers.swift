@@ -1,12 +1,14 @@
 internal import Platform
 internal import Supervision
 
-/// How often this node became the open primary, and how long each phase of that took.
+/// The metrics on how often this node has become the writable primary, and on how long each phase of those
+/// promotions took.
 public struct Takeovers: Sendable {
-    /// In seconds.
+    /// The upper bounds of the histogram buckets, in seconds.
     static let bounds = [0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60]
 
-    /// All are there from the start: of a counter that begins with 1 Prometheus sees no increase.
+    /// The number of promotions for each cause. Every cause starts with a count of 0, because Prometheus sees
+    /// no increase in a counter that first appears with the value 1.
     private(set) var causes = Dictionary(
         uniqueKeysWithValues: EventRecord.Cause.allCases.map { ($0.rawValue, 0) })
     private(set) var phases: [String: Histogram] = [:]

@@ -1,11 +1,13 @@
 public import Supervision
 
-/// A repository lists a backup whatever has become of its files. Only a restore test shows that.
+/// Tracks broken backups: backups in which a restore test found missing or damaged files. pgBackRest keeps
+/// listing a backup whatever has happened to its files, so only a restore test can detect this.
 extension BackupCatalog {
-    /// A record names no more.
+    /// The maximum number of broken backups that are listed in a `BackupRecord`.
     private static let mostBroken = 64
 
-    /// No backup may build on the last one.
+    /// Whether the next backup must be a full one, because the last backup is broken and no backup may build
+    /// on it.
     public var needsFull: Bool { backups.last?.isBroken == true }
 
     var brokenLabels: [String]? {
@@ -13,7 +15,7 @@ extension BackupCatalog {
         return labels.isEmpty ? nil : labels.suffix(Self.mostBroken)
     }
 
-    /// Marks these backups, and all that need their files.
+    /// Marks the backups with the given labels as broken, and also every backup that needs their files.
     mutating func markBroken(_ labels: [String]) {
         for (index, backup) in backups.enumerated()
         where needs(of: backup.label).contains(where: labels.contains) {
@@ -21,7 +23,8 @@ extension BackupCatalog {
         }
     }
 
-    /// Takes the result of the last restore test, which the repository may not know yet.
+    /// Updates which backups are marked as broken from the result of the last restore test. That result may
+    /// not be recorded in the repository yet.
     public mutating func take(_ test: BackupVerification?) {
         if let broken = test?.broken { return markBroken([broken]) }
         guard let restored = test?.backup, test?.failure == nil else { return }

@@ -1,34 +1,42 @@
 public import Postgres
 public import Supervision
 
-/// What a repository can restore: its backups and its WAL, held against the timeline history
-/// (docs/internals/backup.md). Times are seconds since 1970.
+/// Describes what can be restored from a backup repository. It is built by checking the repository's backups
+/// and archived WAL against the cluster's timeline history (docs/internals/backup.md). Times are in seconds
+/// since 1970.
 public struct BackupCatalog: Hashable, Sendable {
     public typealias Kind = BackupKind
 
+    /// One completed backup in the repository.
     public struct Backup: Hashable, Codable, Sendable {
         public var label: String
         public var kind: Kind
         public var began: Int64
-        /// Rounded down, so the first time that the backup can restore is a second later.
+        /// The time at which the backup ended, rounded down to the second. The earliest time to which the
+        /// backup can certainly be restored is therefore one second later.
         public var ended: Int64
         public var start: LSN
-        /// A restore is consistent from here on.
+        /// The LSN at which the backup ended. Restored data is consistent once WAL replay has reached this
+        /// LSN.
         public var stop: LSN
         public var timeline: Timeline
-        /// The size of the restored data directory.
+        /// The size of the restored data directory, in bytes.
         public var bytes: UInt64
-        /// What this backup added to the repository.
+        /// The number of bytes that this backup added to the repository.
         public var storedBytes: UInt64
-        /// pgBackRest found pages with a wrong checksum, and copied them as they were.
+        /// Whether pgBackRest found pages with a wrong checksum. It copied such pages into the backup
+        /// unchanged.
         public var hasErrors = false
-        /// A restore test has found files that it needs missing or damaged; nil otherwise.
+        /// True if a restore test found that files which this backup needs are missing or damaged; nil
+        /// otherwise.
         public var isBroken: Bool?
-        /// Postgres' major version; nil from an agent of release 0.3.
+        /// The major version of Postgres; nil if the value was sent by an agent of release 0.3.
         public var major: Int?
-        /// False for a backup of WAL that a failover has cut off.
+        /// Whether the backup lies on the cluster's timeline history. It is false if the backup includes WAL
+        /// that was abandoned in a failover.
         public var isOnHistory = false
-        /// It is on the history, and the archive has its WAL from `start` to `stop`.
+        /// Whether the backup can be restored: it lies on the timeline history, and the archive has all its
+        /// WAL from `start` to `stop`.
         public var isRestorable = false
 
         private enum CodingKeys: String, CodingKey {
@@ -49,26 +57,31 @@ public struct BackupCatalog: Hashable, Sendable {
         }
     }
 
+    /// A point to which the cluster can be restored, as a time and an LSN.
     public struct Point: Hashable, Codable, Sendable {
         public var time: Int64
         public var lsn: LSN
     }
 
-    /// Unbroken WAL from the end of a backup on.
+    /// A range of points to which the cluster can be restored. It begins at the end of a backup, and extends
+    /// as far as the archived WAL has no gap.
     public struct Span: Hashable, Codable, Sendable {
         public var from: Point
-        /// The end of the last segment, and when that was archived. Its last record and commit are earlier.
+        /// The end LSN of the range's last WAL segment, and the time at which that segment was archived. The
+        /// segment's last record and last commit are earlier than this point.
         public var to: Point
-        /// The timeline to recover to.
+        /// The timeline that a restore into this range uses as its recovery target timeline.
         public var timeline: Timeline
-        /// Postgres' major version; nil from an agent of release 0.3.
+        /// The major version of Postgres; nil if the value was sent by an agent of release 0.3.
         public var major: Int?
     }
 
-    /// Files that the archive lacks, so that no restore gets from `from` to `to`.
+    /// A range of files that is missing from the WAL archive, so that WAL replay cannot get from the LSN
+    /// `from` to the LSN `to`.
     public struct Gap: Hashable, Codable, Sendable, CustomStringConvertible {
         public var from: LSN
-        /// Equal to `from` for a timeline history file.
+        /// The LSN at which the missing WAL ends. It equals `from` if the missing file is a timeline history
+        /// file.
         public var to: LSN
         public var firstFile: String
         public var lastFile: String
@@ -86,44 +99,53 @@ public struct BackupCatalog: Hashable, Sendable {
         }
     }
 
-    /// A time in which this system identifier was the cluster's.
+    /// A period during which the cluster had this catalog's system identifier. A major upgrade, or its
+    /// rollback, starts a new period.
     struct Period: Hashable, Sendable {
-        /// See `CatalogInfo.Archive.number`.
+        /// pgBackRest's sequence number for the period's archive directory (`CatalogInfo.Archive.number`).
         let number: Int
-        /// When its last segment was archived.
+        /// The time at which the period's last WAL segment was archived.
         let end: Int64
     }
 
-    /// Oldest first, as are spans and gaps.
+    /// The backups, oldest first. `spans` and `gaps` are in the same order.
     public var backups: [Backup] = []
     public var spans: [Span] = []
-    /// From the oldest backup on.
+    /// The gaps in the archived WAL, from the start of the oldest backup onwards.
     public var gaps: [Gap] = []
-    /// The kind of a backup that was begun after the newest one, and is running or was broken off.
+    /// The type of a backup that was started after the newest completed one, and is still running or was
+    /// interrupted; nil if there is no such backup.
     public var unfinished: Kind?
-    /// The last timeline of the history.
+    /// The newest timeline in the timeline history.
     public var timeline: Timeline = 1
     public var segmentBytes: UInt64 = 16 << 20
-    /// Of the database that the repository belongs to.
+    /// The system identifier of the Postgres data that this catalog's backups and WAL belong to.
     public var systemIdentifier: UInt64 = 0
-    /// Postgres' major version, such as `15`.
+    /// The major version of Postgres, such as `15`.
     public var version = ""
-    /// The timelines in the archive that a copy of the cluster has begun.
+    /// The timelines in the archive that were started by a copy of the cluster, such as a restored backup,
+    /// and not by the cluster itself.
     public var foreignTimelines: [Timeline] = []
-    /// What the primary has last written into the repository.
+    /// The contents of Matriarch's own metadata file, which the primary writes into the repository; nil if
+    /// the file is missing or unreadable.
     public var note: RepositoryNote?
-    /// Why that can't be read. It keeps no restore from working, and the primary writes it anew.
+    /// The reason why the metadata file (`note`) cannot be read; nil if there is no such error. Restores work
+    /// without the file, and the primary writes it again.
     public var noteFailure: String?
-    /// The directory that takes the WAL now; nil until the repository is told of a change of version.
+    /// The repository directory into which WAL is currently archived. It is nil after a change of the major
+    /// version, until the pgBackRest stanza has been upgraded.
     public var archive: String?
-    /// The version has changed since the last backup, so the next one must be full.
+    /// Whether the major version has changed since the last backup, so that the next backup must be a full
+    /// one.
     public var beginsAnew = false
-    /// The catalogs of the other system identifiers, oldest first, if they were asked for.
+    /// The catalogs for the cluster's other system identifiers (each major upgrade creates one), oldest
+    /// first. The list is empty unless the caller asked for them.
     public var former: [BackupCatalog] = []
     var periods: [Period] = []
-    /// For each label, the earlier backups whose files it needs.
+    /// Maps the label of each backup to the labels of the earlier backups whose files it needs.
     var references: [String: [String]] = [:]
-    /// What another repository may supply: a history file, or the segments of a short gap, in each element.
+    /// The missing files that could be copied from the cluster's other repository. Each element lists either
+    /// one timeline history file or the segments of one short gap.
     var lackedFiles: [[String]] = []
 
     public init() {}
@@ -131,7 +153,7 @@ public struct BackupCatalog: Hashable, Sendable {
     /// The newest backup that can be restored.
     public var newest: Backup? { backups.last(where: \.isRestorable) }
 
-    /// The first gap that keeps the newest backup from reaching the present.
+    /// The first gap that prevents WAL replay from the newest backup up to the present; nil if there is none.
     public var openGap: Gap? {
         guard let last = backups.last(where: \.isOnHistory) else { return nil }
         return gaps.first { $0.to > last.start }
@@ -142,7 +164,8 @@ public struct BackupCatalog: Hashable, Sendable {
         return backups(in: span).last { $0.stop <= lsn }.map { ($0, span) }
     }
 
-    /// The newest backup with its span, which does not reach the present if there is an `openGap`.
+    /// The newest restorable backup, with the range that can be restored from it. That range does not reach
+    /// the present if `openGap` is set.
     public var latestChoice: (backup: Backup, span: Span)? {
         spans.last.flatMap { choice(forLSN: $0.to.lsn) }
     }

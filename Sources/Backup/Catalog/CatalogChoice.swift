@@ -1,14 +1,16 @@
 public import Postgres
 
-/// Chooses among the versions of Postgres that a repository holds.
+/// Chooses which major version of Postgres to restore, for a repository that holds backups of several
+/// versions. Each version has its own catalog.
 extension BackupCatalog {
-    /// Oldest first. After an upgrade that the repository is not told of yet, the cluster's own is empty.
+    /// The catalogs of all versions, oldest first, with the cluster's current version last. After a major
+    /// upgrade, the last catalog is empty until the pgBackRest stanza has been upgraded too.
     var versions: [BackupCatalog] { former + [self] }
 
-    /// The catalog of the version that was the cluster's at the target. A WAL position may lie in two, and
-    /// then means the newer.
+    /// Returns the catalog of the version that the cluster was running at the restore target. An LSN can
+    /// occur in two versions, in which case the newer version is chosen.
     ///
-    /// - Parameter major: leaves only those of this version to choose from.
+    /// - Parameter major: If not nil, only catalogs of this major version are considered.
     public func version(for target: RestoreTarget, major: Int?) throws(BackupError) -> BackupCatalog {
         let all = versions.filter { one in
             major.map { one.version == "\($0)" && !one.backups.isEmpty } ?? true
@@ -20,14 +22,15 @@ extension BackupCatalog {
         case .latest: return newest
         case .position(let lsn): return all.last { $0.choice(forLSN: lsn) != nil } ?? newest
         case .time(let time):
-            // The archive's times are rounded down to the second.
+            // Archiving times are rounded down to the second, so one second is added to each period's end.
             let later = all.flatMap { one in one.periods.map { (period: $0, catalog: one) } }
                 .filter { time < RestoreTime(seconds: $0.period.end + 1) }
             return later.min { $0.period.number < $1.period.number }?.catalog ?? newest
         }
     }
 
-    /// What the other versions can restore, to be added to a refusal.
+    /// Returns a text that lists the time ranges which the versions other than `chosen` can restore. The text
+    /// is appended to the error message when a restore is refused.
     public func spans(besides chosen: BackupCatalog?) -> String {
         versions.filter { $0.systemIdentifier != chosen?.systemIdentifier }.flatMap { one in
             one.spans.suffix(1).map {

@@ -1,37 +1,43 @@
 internal import Postgres
 internal import Supervision
 
-/// What `pgbackrest info --output=json` says of one system identifier in a stanza. Each major upgrade adds
-/// one, and a rollback returns to an earlier one.
+/// The part of the output of `pgbackrest info --output=json` that concerns one system identifier in a stanza.
+/// Each major upgrade adds a system identifier, and the rollback of an upgrade returns to an earlier one.
 struct CatalogInfo {
-    /// The WAL of the time between two changes of version.
+    /// One directory of the WAL archive. It holds the WAL that was archived between two changes of the major
+    /// version.
     struct Archive: Hashable {
-        /// Grows with each change.
+        /// pgBackRest's sequence number for the directory. It increases with each change of the major
+        /// version.
         let number: Int
-        /// Its directory below `archive/STANZA`, such as `15-1`.
+        /// The name of the directory below `archive/STANZA`, such as `15-1`.
         let name: String
         let lastSegment: String?
     }
 
-    /// Oldest first.
+    /// The completed backups, oldest first.
     private(set) var backups: [BackupCatalog.Backup] = []
-    /// The names of segments with a position that lies in them, from which their size follows.
+    /// The name of each backup's first WAL segment, paired with an LSN inside that segment. The WAL segment
+    /// size is derived from these pairs.
     private(set) var samples: [(segment: String, lsn: LSN)] = []
-    /// For each label, the earlier backups whose files it needs.
+    /// Maps the label of each backup to the labels of the earlier backups whose files it needs.
     private(set) var references: [String: [String]] = [:]
-    /// The newest label of any backup, also of one that is left out of `backups`.
+    /// The label of the newest backup in the whole stanza, even if that backup is not in `backups`; nil if
+    /// the stanza has no backups.
     let lastLabel: String?
     let systemIdentifier: UInt64
     let version: String
-    /// Oldest first.
+    /// The archive directories of this system identifier, oldest first.
     let archives: [Archive]
-    /// Whether a backup was taken since the last change to this system identifier.
+    /// Whether a backup has been taken since the cluster last switched to this system identifier.
     let hasRecentBackup: Bool
 
-    /// - Returns: one for each system identifier. The last is the one that the stanza takes WAL of.
+    /// Parses the output of `pgbackrest info`, and returns one value for each system identifier. The last
+    /// value is for the identifier whose WAL the stanza currently accepts.
     static func all(parsing json: String) throws(BackupError) -> [CatalogInfo] {
         let stanzas = try StanzaInfo.all(parsing: json)
-        // pgBackRest exits with 0 whatever it finds. Code 2 is a stanza without backups.
+        // `pgbackrest info` exits with 0 even for a broken repository, so the status code in its output is
+        // checked. Code 0 means OK, and code 2 means a stanza without backups.
         guard let stanza = stanzas.first, [0, 2].contains(stanza.status.code), !stanza.db.isEmpty else {
             let said = (stanzas.first?.repo?.first?.status ?? stanzas.first?.status)?.message ?? "no stanza"
             let words = said.split(whereSeparator: \.isWhitespace).joined(separator: " ")
@@ -42,7 +48,7 @@ struct CatalogInfo {
             .map { CatalogInfo($0, of: stanza) }.sorted { $0.archive.number < $1.archive.number }
     }
 
-    /// The newest one.
+    /// The newest archive directory of this system identifier.
     var archive: Archive { archives[archives.count - 1] }
 
     private init(_ databases: [StanzaInfo.Database], of stanza: StanzaInfo) {
@@ -69,16 +75,19 @@ struct CatalogInfo {
         }
     }
 
-    /// The backups whose directories are among `names`. pgBackRest lists one that was deleted by hand until
-    /// it takes the next.
+    /// Returns the backups whose own directory, and the directories of all backups that they need, are among
+    /// `names`. The check is needed because pgBackRest keeps listing a manually deleted backup until it takes
+    /// the next backup.
     func backups(among names: [String]) -> [BackupCatalog.Backup] {
         let names = Set(names)
         return backups.filter { names.contains($0.label) && names.isSuperset(of: references[$0.label] ?? []) }
     }
 
-    /// The kind of the newest backup that has a directory and is not complete.
+    /// Returns the type of the newest backup if that backup has a directory but is not complete; otherwise
+    /// nil.
     ///
-    /// - Parameter names: what `backup/STANZA` holds. A label is `DATE-TIMEF` or `DATE-TIMEF_DATE-TIMED`.
+    /// - Parameter names: The names in the directory `backup/STANZA`. A backup's directory is named after its
+    ///   label, such as `DATE-TIMEF` (full) or `DATE-TIMEF_DATE-TIMED` (differential).
     func unfinished(among names: [String]) -> BackupCatalog.Kind? {
         let labels = names.filter { $0.wholeMatch(of: #/\d{8}-\d{6}F(_\d{8}-\d{6}[DI])?/#) != nil }
         guard let last = labels.max(by: { $0.suffix(16) < $1.suffix(16) }),

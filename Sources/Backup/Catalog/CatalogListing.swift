@@ -1,9 +1,11 @@
 internal import Postgres
 internal import Supervision
 
-/// The names in a WAL archive, kept as runs so that a million segments take next to no memory.
+/// The names of the files in a WAL archive. Consecutive segments are stored as ranges, so that even a million
+/// segments take very little memory.
 struct CatalogListing {
-    /// Segments whose names differ only in their last eight digits, and follow each other.
+    /// A range of consecutive WAL segments whose names differ only in the last eight hexadecimal digits
+    /// (`low`).
     private struct Run {
         let timeline: Timeline
         let high: UInt64
@@ -13,11 +15,12 @@ struct CatalogListing {
     private var runs: [Run] = []
     private(set) var histories: Set<Timeline> = []
 
-    /// The timelines that have a segment.
+    /// The timelines that have at least one segment in the archive.
     var timelines: Set<Timeline> { Set(runs.map(\.timeline)) }
 
-    /// Takes a line of `repo-ls --recurse`: `0000000100000000/000000010000000000000002-CHECKSUM.zst`, or
-    /// `00000002.history`. Directories, partial segments, backup labels and half-written files don't count.
+    /// Adds one line of the output of `pgbackrest repo-ls --recurse`, such as
+    /// `0000000100000000/000000010000000000000002-CHECKSUM.zst` or `00000002.history`. Directories, partial
+    /// segments, backup labels and temporary files are ignored.
     mutating func add(_ line: String) {
         let bytes = Array(line.utf8)
         guard bytes.count >= 82 else {
@@ -46,7 +49,8 @@ struct CatalogListing {
         return value
     }
 
-    /// The segment numbers of each timeline, in order. Ranges may touch or overlap.
+    /// Returns the ranges of archived segment numbers for each timeline, in ascending order. Ranges may be
+    /// adjacent or overlap.
     func segments(ofBytes segmentBytes: UInt64) -> [Timeline: [Range<UInt64>]] {
         let perHigh = (1 << 32) / segmentBytes
         return Dictionary(grouping: runs, by: \.timeline).mapValues { runs in
@@ -55,8 +59,9 @@ struct CatalogListing {
         }
     }
 
-    /// The values of `wal_segment_size` that agree with the names, which pgBackRest does not record. One is
-    /// left unless every backup began in the first segment of 4 GB of WAL.
+    /// Returns the values of `wal_segment_size` that are consistent with the segment names, because
+    /// pgBackRest does not record that setting. Only one value remains, unless every backup began in the
+    /// first segment of a 4 GB block of WAL.
     func possibleSegmentBytes(_ samples: [(segment: String, lsn: LSN)]) -> [UInt64] {
         let sizes = (20...30).map { UInt64(1) << $0 }.filter { size in
             samples.allSatisfy { UInt64($0.segment.suffix(8), radix: 16) == $0.lsn.bytes % (1 << 32) / size }
@@ -64,7 +69,8 @@ struct CatalogListing {
         guard sizes.count > 1 else { return sizes }
         let lows = runs.map(\.low.upperBound).max() ?? 0
         let fitting = sizes.filter { lows <= (1 << 32) / $0 }
-        // WAL that went on into the next 4 GB has used the highest number that there is.
+        // If the WAL continued into another 4 GB block, it has used the highest segment number that a block
+        // allows. Only the largest size that fits that number is then possible.
         return Set(runs.map(\.high)).count > 1 ? fitting.suffix(1) : fitting
     }
 }

@@ -3,22 +3,27 @@ internal import Platform
 public import Postgres
 public import Supervision
 
+/// Builds a `BackupCatalog` by running pgBackRest against a backup repository.
 extension BackupCatalog {
-    /// What a running cluster knows, and the repository can't.
+    /// Facts about the running cluster that are needed to interpret the repository, but are not stored in it.
     public struct Cluster: Sendable {
         let systemIdentifier: UInt64?
         let timeline: Timeline
-        /// As far back as the document remembers.
+        /// The cluster's earlier timelines and the LSN at which each one ended, as far back as the cluster's
+        /// shared state records them.
         let branches: [TimelineHistory.Branch]
         let archived: Position?
-        /// The system identifiers that the cluster has had.
+        /// The system identifiers that the cluster has had. Each major upgrade adds one.
         var systems: [UInt64] = []
-        /// The timelines that the document remembers, and the highest number that it has reserved.
+        /// The timelines that are recorded in the cluster's shared state, and the highest timeline number
+        /// that the cluster has reserved for a promotion; nil if they are unknown.
         var reserved: (known: Set<Timeline>, highest: Timeline)?
 
-        /// Returns nil before the cluster has a primary.
+        /// Takes the facts from the cluster's shared state. Returns nil if the cluster has not had a primary
+        /// yet.
         ///
-        /// - Parameter archived: `StatusReport.archive?.upTo`, taken before the repository is read.
+        /// - Parameter archived: The WAL position up to which the primary reports the archive as complete
+        ///   (`StatusReport.archive?.upTo`). It must be obtained before the repository is read.
         public init?(_ document: ClusterDocument, archived: Position?) {
             let lineages = document.activeLineages
             guard let newest = lineages.first else { return nil }
@@ -33,8 +38,10 @@ extension BackupCatalog {
             reserved = (Set(document.lineages.map(\.timeline)), document.maximumTimeline)
         }
 
-        /// Those of an archive's timelines that no member has begun. A history file with a reserved number
-        /// may be a placeholder.
+        /// Returns the timelines in the archive that no member of this cluster has started.
+        ///
+        /// A history file alone counts only if its number is above the highest reserved timeline. A file with
+        /// a lower number may be a placeholder, which the agent writes to make a promotion skip that number.
         func foreign(segments: Set<Timeline>, histories: Set<Timeline>) -> Set<Timeline> {
             guard let (known, highest) = reserved, let oldest = known.min() else { return [] }
             return segments.filter { $0 > oldest && !known.contains($0) }
@@ -42,18 +49,20 @@ extension BackupCatalog {
         }
     }
 
-    /// Reads a repository. It blocks.
+    /// Reads the catalog of a repository. The call blocks while pgBackRest runs.
     ///
     /// - Parameters:
-    ///   - cluster: nil to follow the newest timeline that has a history file in the archive.
-    ///   - withFormer: also reads what is there from before a major upgrade or its rollback.
+    ///   - cluster: Facts about the running cluster. If nil, the catalog follows the newest timeline that has
+    ///     a history file in the archive.
+    ///   - withFormer: Whether to also read the backups and WAL from before a major upgrade or its rollback.
     public static func read(
         _ tool: PgBackRest, cluster: Cluster?, withFormer: Bool, isWanted: @escaping () -> Bool = { true }
     ) throws(BackupError) -> BackupCatalog {
         try CatalogReading(tool: tool, isWanted: isWanted).catalog(for: cluster, withFormer: withFormer)
     }
 
-    /// The timelines that have a history file in this directory of the archive. It takes one request.
+    /// Returns the timelines that have a history file in the given directory of the WAL archive. This needs
+    /// only one request to the repository.
     public static func timelines(in archive: String, _ tool: PgBackRest, isWanted: () -> Bool)
         throws(BackupError) -> [Timeline]
     {
@@ -62,9 +71,11 @@ extension BackupCatalog {
             .compactMap { WALNames.timeline(ofHistory: String($0)) }
     }
 
-    /// Reads the policy's repository with a settings file of its own, so that it works on any member.
+    /// Reads the catalog of the policy's repository. It writes a temporary pgBackRest configuration file for
+    /// this purpose, so that it works on any member.
     ///
-    /// - Parameter scratchName: a directory in the runtime directory that nobody else uses meanwhile.
+    /// - Parameter scratchName: The name of a subdirectory of the runtime directory for that file. Nothing
+    ///   else may use the subdirectory during the call.
     public static func read(
         _ policy: BackupPolicy, _ instance: PostgresInstance, cluster: Cluster?, scratchName: String,
         withFormer: Bool = false, isWanted: @escaping () -> Bool = { true }
@@ -84,17 +95,20 @@ extension BackupCatalog {
     }
 }
 
-/// Asks pgBackRest for all that a `CatalogSurvey` needs.
+/// Runs the pgBackRest commands that list a repository's backups and WAL, and passes the results to a
+/// `CatalogSurvey` to build the catalog.
 private struct CatalogReading {
     let tool: PgBackRest
     let isWanted: () -> Bool
 
     private static let commandTime = Duration.seconds(120)
-    /// S3 takes a request for every 4 GB of WAL.
+    /// The timeout for listing the WAL archive. It is long because S3 needs one request for every 4 GB of
+    /// WAL.
     private static let listingTime = Duration.seconds(1800)
 
     func catalog(for cluster: BackupCatalog.Cluster?, withFormer: Bool) throws(BackupError) -> BackupCatalog {
-        // Backups first: the WAL of each one that is listed has been archived by then.
+        // The backups are listed before the WAL. All WAL of a listed backup has then been archived before the
+        // WAL is listed, so it cannot be mistaken for missing.
         let infos = try CatalogInfo.all(parsing: try run("info", "--output=json"))
         let newest = infos[infos.count - 1]
         let own = cluster?.systemIdentifier ?? newest.systemIdentifier
@@ -133,7 +147,8 @@ private struct CatalogReading {
         return periods
     }
 
-    /// pgBackRest fetches WAL from all directories of a system identifier, so they count as one archive.
+    /// Builds the catalog for one system identifier. pgBackRest fetches WAL from all archive directories of a
+    /// system identifier, so these directories are treated as one archive.
     private func catalog(of info: CatalogInfo, for cluster: BackupCatalog.Cluster?, among names: [String])
         throws(BackupError) -> BackupCatalog
     {
@@ -142,7 +157,9 @@ private struct CatalogReading {
             let (newest, path) = (archive.lastSegment ?? "", path(of: archive))
             try tool.run(["repo-ls", "--recurse", path], within: Self.listingTime, isWanted: isWanted) {
                 line in
-                // A listing may miss one segment that arrives meanwhile, and have the next.
+                // Segments newer than the last one that `pgbackrest info` reported are skipped. The listing
+                // could miss a segment that arrives while it runs, yet include the next one, which would look
+                // like a gap.
                 let isLater = line.hasPrefix(newest.prefix(8)) && line.dropFirst(17).prefix(24) > newest[...]
                 if !isLater || !line.contains("/") { listing.add(line) }
                 if !line.contains("/") { places[line] = "\(path)/\(line)" }
@@ -178,7 +195,11 @@ private struct CatalogReading {
         try tool.run(arguments, within: Self.commandTime, isWanted: isWanted)
     }
 
-    /// - Returns: the last timeline, its history, and `listed` without placeholders where they matter.
+    /// Determines the timeline history that the catalog follows.
+    ///
+    /// - Parameter listed: The timelines that have a history file in the archive.
+    /// - Returns: The newest timeline, its history, and `listed` without the timelines whose history file was
+    ///   found to be only a placeholder. Only the newest files are checked for that.
     private func history(
         of cluster: BackupCatalog.Cluster?, _ info: CatalogInfo, _ listed: Set<Timeline>,
         at places: [String: String]
@@ -189,7 +210,8 @@ private struct CatalogReading {
         }
         var real = listed
         guard let cluster else {
-            // A timeline that is older than the repository has no history file in it.
+            // A timeline that began before the repository was created has no history file in the repository,
+            // so the newest timeline of any backup serves as the fallback.
             let least = info.backups.map(\.timeline).max() ?? 1
             for timeline in listed.sorted(by: >) where timeline >= least {
                 let history = try archived(timeline)
@@ -211,7 +233,8 @@ private struct CatalogReading {
 
     private func segmentBytes(among sizes: [UInt64], _ info: CatalogInfo) -> UInt64 {
         if sizes.count == 1 { return sizes[0] }
-        // A witness or an empty node has no control file.
+        // The local control file gives the segment size if it can be read. A witness or a node without data
+        // has no control file.
         if let own = try? ControlData.read(tool.instance), own.systemIdentifier == info.systemIdentifier {
             return own.segmentBytes
         }

@@ -1,8 +1,9 @@
 public import Postgres
 public import Supervision
 
-/// The answer to `matriarch backup list`. Times are seconds since 1970.
+/// The agent's reply to `matriarch backup list` for one repository. Times are in seconds since 1970.
 public struct CatalogReport: Hashable, Codable, Sendable {
+    /// The type and time of the next automatic backup.
     public struct Next: Hashable, Codable, Sendable {
         public var type: BackupCatalog.Kind
         public var time: Int64
@@ -12,21 +13,24 @@ public struct CatalogReport: Hashable, Codable, Sendable {
     public var backups: [BackupCatalog.Backup]
     public var spans: [BackupCatalog.Span]
     public var gaps: [BackupCatalog.Gap]
-    /// Why no restore reaches the present.
+    /// The reason why the cluster cannot be restored up to the present; nil if there is no such problem.
     public var gap: String?
     public var unfinished: BackupCatalog.Kind?
     public var next: Next?
     public var verified: BackupVerification?
-    /// Why the last backup failed.
+    /// The reason why the last backup failed; nil if it did not fail.
     public var failure: String?
     public var archiveFailure: String?
     public var overdue: String?
-    /// Nil from an agent of release 0.3.
+    /// The timelines that copies of the cluster have archived into the repository; nil if the report comes
+    /// from an agent of release 0.3.
     public var foreignTimelines: [Timeline]?
-    /// The version that writes into the repository now, if it is known there.
+    /// The major version of the Postgres that currently writes into the repository; nil if the repository
+    /// does not know that version yet.
     public var major: Int?
 
-    /// Why nothing is known of one of two repositories.
+    /// The reason why this repository could not be read, in a cluster with two repositories; nil if it was
+    /// read.
     public var unreadable: String?
 
     private enum CodingKeys: String, CodingKey {
@@ -49,7 +53,8 @@ public struct CatalogReport: Hashable, Codable, Sendable {
         overdue = status.schedule.overdue(catalog.record, at: now)
     }
 
-    /// Writes every key, with null for what is not there.
+    /// Encodes the report. A missing value is written as null instead of being omitted, except for
+    /// `unreadable`.
     public func encode(to encoder: any Encoder) throws {
         var keys = encoder.container(keyedBy: CodingKeys.self)
         try keys.encode(repository, forKey: .repository)
@@ -69,7 +74,8 @@ public struct CatalogReport: Hashable, Codable, Sendable {
     }
 }
 
-/// The report of the first repository, with that of the second under one more key.
+/// The reports of both backup repositories. In JSON, the first report's keys are at the top level, and the
+/// second report is nested under the key `second`.
 public struct CatalogReports: Hashable, Codable, Sendable {
     public var first: CatalogReport
     public var second: CatalogReport?

@@ -1,26 +1,33 @@
 internal import Postgres
 internal import Supervision
 
-/// Holds backups and archived segments against a timeline history. It reads nothing.
+/// Checks a repository's backups and archived WAL segments against a timeline history, to find the ranges
+/// that can be restored and the gaps between them. It performs no I/O itself.
 struct CatalogSurvey {
-    /// Segments that a restore passes without a break.
+    /// A range of consecutive WAL segments that a restore can replay without interruption.
     private struct Stretch {
         var numbers: Range<UInt64>
-        /// The history file that is missing between the stretch before and this one.
+        /// The timeline whose history file is missing, so that replay cannot get from the previous range to
+        /// this one; nil if no history file is missing.
         var lackedHistory: Timeline?
     }
 
     let history: TimelineHistory
-    /// The timeline whose history that is.
+    /// The newest timeline, which `history` belongs to.
     let timeline: Timeline
     let segmentBytes: UInt64
     let segments: [Timeline: [Range<UInt64>]]
-    /// The timelines whose real history file is in the archive.
+    /// The timelines that have a real history file in the archive, and not only a placeholder for a skipped
+    /// timeline number.
     let histories: Set<Timeline>
-    /// How far the primary says that the archive is complete; nil when no primary says.
+    /// The WAL position up to which the primary reports the archive as complete; nil if no primary reports
+    /// one.
     var archived: Position?
 
-    /// - Parameter archivedAt: when the segment with this name was archived.
+    /// Builds the catalog for the given backups.
+    ///
+    /// - Parameter archivedAt: Returns the time at which the segment with the given name was archived, in
+    ///   seconds since 1970.
     func catalog(
         of backups: [BackupCatalog.Backup], archivedAt: (String) throws(BackupError) -> Int64?
     ) throws(BackupError) -> BackupCatalog {
@@ -76,7 +83,8 @@ struct CatalogSurvey {
         numbers(of: backup).clamped(to: stretch.numbers) == numbers(of: backup)
     }
 
-    /// The first timeline from `passed` on with a history file, which leads through all earlier ones.
+    /// Returns the first timeline from `passed` onwards that has a history file in the archive, or nil. That
+    /// one file lets recovery pass through all earlier timelines.
     private func target(passing passed: Timeline) -> Timeline? {
         (history.branches.map(\.timeline) + [timeline]).first { $0 >= passed && histories.contains($0) }
     }
@@ -101,7 +109,8 @@ struct CatalogSurvey {
         return stretches
     }
 
-    /// The number of the first segment that the primary does not vouch for. WAL past a fork does not count.
+    /// The number of the first segment that the primary has not confirmed as archived; nil if the primary has
+    /// confirmed nothing. WAL that an earlier timeline wrote after its switch point does not count.
     private var vouched: UInt64? {
         guard let archived else { return nil }
         let end = archived.timeline == timeline ? archived.lsn : history.left(archived.timeline)
@@ -116,9 +125,11 @@ struct CatalogSurvey {
         let end = max(vouched ?? 0, backedUp)
         var gaps: [BackupCatalog.Gap] = []
         func note(_ missing: Range<UInt64>) {
-            // A new primary is still archiving what the former one had not.
+            // These segments are not a gap yet: a new primary is still archiving the WAL that the former
+            // primary had not archived.
             if let vouched, vouched <= missing.lowerBound, missing.upperBound <= fork { return }
-            // A queue is pushed in parallel, so later segments may arrive first.
+            // These segments are not a gap yet: queued segments are archived in parallel, so later ones may
+            // arrive first.
             if let vouched, max(vouched, backedUp) <= missing.lowerBound { return }
             gaps.append(
                 .init(

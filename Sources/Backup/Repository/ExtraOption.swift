@@ -1,11 +1,13 @@
 public import Postgres
 public import Supervision
 
-/// The options of pgBackRest that an operator passes on with `--option` and `--option-file`.
+/// Parses and validates the pgBackRest options that an operator passes through with `--option` and
+/// `--option-file`.
 public enum ExtraOption {
     private typealias Name = BackupRepository.Name
 
-    /// Beginnings of present names, and why each is refused.
+    /// The options that an operator may not set. Each entry lists prefixes of option names, in pgBackRest's
+    /// current spelling, and the reason why these options are refused.
     private static let refusals: [([String], String)] = [
         (["repo1-path", "repo1-s3-bucket"], "the location is set by --repository"),
         (["repo1-cipher"], "encryption is set by --passphrase-file"),
@@ -32,9 +34,11 @@ public enum ExtraOption {
         ),
     ]
 
-    /// Reads `KEY=VALUE`. An empty value takes the option away.
+    /// Parses an option that is written as `KEY=VALUE`. An empty value means that the option is to be
+    /// removed.
     ///
-    /// - Throws: without quoting the value.
+    /// - Throws: An error if the option is malformed or not allowed. The message leaves out the value, which
+    ///   may be a secret.
     public static func read(_ text: String, isFromFile: Bool) throws(BackupError) -> BackupRepository.Option {
         guard let pair = text.wholeMatch(of: #/\s*(?:--)?([a-z][a-z0-9-]{0,63})\s*=\s*(.*?)\s*/#),
             !text.utf8.contains(where: { $0 < UInt8(ascii: " ") && $0 != UInt8(ascii: "\t") })

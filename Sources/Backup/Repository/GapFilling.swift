@@ -1,19 +1,23 @@
 internal import Platform
 public import Postgres
 
-/// Copies what one repository has missed from the other (docs/internals/archive.md: Pushing WAL).
+/// Copies WAL files that are missing in one of the cluster's two backup repositories from the other
+/// repository (docs/internals/archive.md: Pushing WAL).
 public struct GapFilling: Sendable {
-    /// In bytes. A backup ends a longer gap sooner.
+    /// The size of the longest gap that is filled by copying, in bytes. For a longer gap, taking a new backup
+    /// is faster.
     static let longestGap: UInt64 = 1 << 30
-    /// What both repositories lack is asked for at each reading.
+    /// The maximum number of gaps that one call of `fill` tries to fill. The limit is needed because a gap
+    /// that both repositories have is tried again each time that the catalog is read.
     private static let mostGaps = 16
     private static let timeout = Duration.seconds(300)
-    /// The status of `archive-get` for a file that the repository does not have.
+    /// The exit status of `pgbackrest archive-get` when the repository does not have the requested file.
     private static let isLacked: Int32 = 1
 
     private let tool: PgBackRest
     private let source: PgBackRest
-    /// Backups skip this directory, and Postgres removes it at a start.
+    /// The temporary directory for the copied files. It is below `pgsql_tmp`, so backups skip it and Postgres
+    /// removes it at startup.
     private let directory: String
 
     public init(_ tool: PgBackRest, from source: PgBackRest, scratchName: String) {
@@ -21,9 +25,10 @@ public struct GapFilling: Sendable {
         directory = tool.instance.data("base/pgsql_tmp/pgsql_tmp-" + scratchName)
     }
 
-    /// Blocks. A gap that stays is in the catalog, and so is reported.
+    /// Copies the files that `catalog` lists as missing. The call blocks. A gap that cannot be filled stays
+    /// in the catalog, which reports it to the operator.
     ///
-    /// - Returns: whether the repository has got a file.
+    /// - Returns: Whether at least one file was copied.
     public func fill(_ catalog: BackupCatalog, isWanted: () -> Bool) -> Bool {
         guard !catalog.lackedFiles.isEmpty else { return false }
         var count = 0

@@ -1,13 +1,15 @@
 public import Postgres
 public import Supervision
 
-/// What a command line says of a repository. What it does not name stays as it is.
+/// The changes to a backup repository's settings that were given on a command line. Settings that the command
+/// line does not mention keep their values.
 public struct RepositoryChange: Hashable, Codable, Sendable {
     public var location: String?
     public var options: [BackupRepository.Option] = []
     public var secrets: [BackupRepository.Option] = []
     public var certificateAuthority: String?
-    /// Of `--option` and of `--option-file`; nil without any.
+    /// The pgBackRest options that were given with `--option`; nil if there were none. `extraSecrets` holds
+    /// those from `--option-file`.
     public var extraOptions: [BackupRepository.Option]?
     public var extraSecrets: [BackupRepository.Option]?
 
@@ -15,8 +17,10 @@ public struct RepositoryChange: Hashable, Codable, Sendable {
 
     public var isEmpty: Bool { self == RepositoryChange() }
 
-    /// - Parameter stanza: used only where there is no `present` repository.
-    /// - Throws: when the result would be incomplete, naming the flag that is missing.
+    /// Returns the repository settings that result from applying this change to `present`.
+    ///
+    /// - Parameter stanza: The stanza name for a new repository. It is used only if `present` is nil.
+    /// - Throws: An error that names the missing flag, if the resulting settings would be incomplete.
     public func applied(to present: BackupRepository?, stanza: String) throws(BackupError) -> BackupRepository
     {
         typealias Name = BackupRepository.Name
@@ -46,7 +50,8 @@ public struct RepositoryChange: Hashable, Codable, Sendable {
         guard let host = next[Name.endpoint] else {
             throw BackupError("--s3-endpoint is missing: give a host such as s3.eu-west-1.amazonaws.com")
         }
-        // With the key type `shared`, pgBackRest asks no metadata service for them.
+        // The key type `shared` requires explicit S3 keys, because pgBackRest then does not fetch them from a
+        // cloud metadata service.
         guard
             next[Name.keyType] ?? "shared" != "shared" || next[Name.key] != nil && next[Name.keySecret] != nil
         else {
@@ -63,7 +68,8 @@ public struct RepositoryChange: Hashable, Codable, Sendable {
         return next
     }
 
-    /// What of this change concerns a directory too.
+    /// This change without the settings of the `--s3-…` flags, which do not apply to a repository in a
+    /// directory.
     public var withoutS3Flags: RepositoryChange {
         var rest = self
         rest.options.removeAll { !BackupRepository.Name.ofCipher.contains($0.name) }
@@ -72,7 +78,8 @@ public struct RepositoryChange: Hashable, Codable, Sendable {
         return rest
     }
 
-    /// Sorted, so that equal settings make equal policies.
+    /// Merges two lists of options, where `new` overrides `old`. The result is sorted by name, so that
+    /// policies with the same settings compare as equal.
     private static func merged(
         _ old: [BackupRepository.Option], _ new: [BackupRepository.Option]
     ) -> [BackupRepository.Option] {

@@ -3,7 +3,8 @@ internal import Platform
 internal import Postgres
 internal import Supervision
 
-/// A backup repository that is a directory, as this member sees it.
+/// Checks and creates the directory of a backup repository that is stored in a file system, as this member
+/// sees it.
 struct RepositoryDirectory {
     private let path: String
 
@@ -16,7 +17,8 @@ struct RepositoryDirectory {
         path.split(separator: "/").starts(with: directory.split(separator: "/"))
     }
 
-    /// Refuses the places where backups would be lost, or that the units of systemd hide or protect.
+    /// Throws if the repository's location is unsuitable: either the agent might delete the backups there, or
+    /// the systemd units hide the location or make it read-only.
     func checkPlace(on instance: PostgresInstance) throws(BackupError) {
         let own = [instance.dataDirectory, instance.runtimeDirectory, instance.walDirectory]
         if let directory = own.compactMap(\.self).first(where: isBelow) {
@@ -37,13 +39,15 @@ struct RepositoryDirectory {
         }
     }
 
-    /// The directory and its parents, outermost first.
+    /// The paths of the repository's directory and of all its parents, outermost first.
     private var chain: [String] {
         let parts = path.split(separator: "/")
         return parts.indices.map { "/" + parts[...$0].joined(separator: "/") }
     }
 
-    /// What a trial would add: the directory, its parents, and pgBackRest's two directories in it.
+    /// Returns the directories that do not exist yet, and that a test of the repository would therefore
+    /// create. They can include the repository's directory, its parents, and pgBackRest's `archive` and
+    /// `backup` subdirectories.
     func absentParts() -> [String] {
         (chain + [path + "/archive", path + "/backup"]).filter { !Files.exists($0) }
     }
@@ -60,6 +64,8 @@ struct RepositoryDirectory {
         }
     }
 
-    /// - Parameter directories: parents first. One that has got content meanwhile stays.
+    /// Removes each of the given directories that is empty.
+    ///
+    /// - Parameter directories: The paths, with parents before their subdirectories.
     static func removeIfEmpty(_ directories: [String]) { for path in directories.reversed() { rmdir(path) } }
 }

@@ -3,16 +3,19 @@ internal import Platform
 public import Postgres
 public import Supervision
 
-/// What a restore without the cluster must know, and neither a backup nor the WAL says. The primary keeps it
-/// in a file of the archive, which pgBackRest encrypts like the rest.
+/// Matriarch's own metadata file in a backup repository. It holds facts that a restore needs when the cluster
+/// is gone, and that neither the backups nor the WAL contain. The primary stores the file in the WAL archive,
+/// where pgBackRest encrypts it like any other file.
 public struct RepositoryNote: Hashable, Codable, Sendable {
     static let name = "matriarch.json"
 
-    /// Nil for a cluster without access rules.
+    /// The cluster's pg_hba.conf and pg_ident.conf rules; nil if the cluster has no rules of its own.
     public var access: AccessPolicy?
-    /// No restore follows these.
+    /// The timelines that copies of the cluster have archived into the repository. A restore never follows
+    /// these timelines.
     public var foreignTimelines: [Timeline]
-    /// See `BackupRecord.broken`.
+    /// The labels of the backups in which a restore test found missing or damaged files; nil if there are
+    /// none.
     public var brokenBackups: [String]?
 
     private enum CodingKeys: String, CodingKey {
@@ -21,7 +24,10 @@ public struct RepositoryNote: Hashable, Codable, Sendable {
         case brokenBackups = "broken_backups"
     }
 
-    /// - Parameter document: a committed one, since a deposed primary would take its successor for foreign.
+    /// Builds the file's contents from the cluster's shared state and the previous contents (`former`).
+    ///
+    /// - Parameter document: The shared state, which must be a committed version. Otherwise a primary that
+    ///   has been replaced could record its successor's timeline as that of a copy.
     public init(_ document: ClusterDocument, for rank: RepositoryRank, after former: RepositoryNote?) {
         let known =
             (former?.foreignTimelines ?? [])
@@ -37,7 +43,7 @@ public struct RepositoryNote: Hashable, Codable, Sendable {
         }
     }
 
-    /// Blocks.
+    /// Writes the file into the repository's WAL archive. The call blocks while pgBackRest runs.
     public func push(by tool: PgBackRest, isWanted: () -> Bool) throws(BackupError) {
         let file = "\(tool.directory)/\(Self.name)"
         do { try Files.replaceDurably(file, Array(try JSONEncoder().encode(self))) } catch {

@@ -1,13 +1,16 @@
 public import Postgres
 public import Supervision
 
-/// What `matriarch backup configure` asks of the agent. It travels in place of `--repository`.
+/// The changes to the backup settings that `matriarch backup configure` sends to the agent. The request is
+/// encoded as JSON, and sent as the value of the `--repository` argument. A nil property leaves its setting
+/// unchanged.
 public struct RepositoryRequest: Hashable, Codable, Sendable {
     public var repository = RepositoryChange()
     public var fullSeconds: Int64?
     public var differentialSeconds: Int64?
     public var verifySeconds: Int64?
-    /// Negative for any time of the day.
+    /// The time of day for scheduled backups, in minutes after midnight. A negative value removes the fixed
+    /// time, so that backups may run at any time of day.
     public var minuteOfDay: Int?
     public var retentionDays: Int?
     public var archiveTimeoutSeconds: Int64?
@@ -31,7 +34,9 @@ public struct RepositoryRequest: Hashable, Codable, Sendable {
 }
 
 extension RepositoryChange {
-    /// A new second repository is encrypted like the first, unless it gets a passphrase of its own.
+    /// Returns the backup policy that results from applying this change to the cluster's second repository. A
+    /// new second repository gets the encryption settings of the first, unless the change gives it its own
+    /// passphrase.
     public func appliedAsSecond(in document: ClusterDocument) throws(BackupError) -> BackupPolicy {
         let stanza =
             document.backup?.repository.stanza ?? BackupRepository.stanza(ofCluster: document.clusterName)
@@ -43,8 +48,10 @@ extension RepositoryChange {
     }
 }
 
-/// The answer of `matriarch backup configure`: the settings without secrets, and what was done.
+/// The agent's reply to `matriarch backup configure`: the backup settings without secrets, and a description
+/// of what was done.
 public struct RepositoryAnswer: Hashable, Codable, Sendable {
+    /// The settings of one backup repository as they are shown to the operator, without secrets.
     public struct Settings: Hashable, Codable, Sendable {
         public var repository: String
         public var stanza: String
@@ -54,7 +61,8 @@ public struct RepositoryAnswer: Hashable, Codable, Sendable {
         public var uriStyle: String?
         public var hasOwnAuthority: Bool
         public var schedule: BackupSchedule
-        /// Those without a flag, with the values of secret ones left out; nil when there is none.
+        /// The pgBackRest options that have no command-line flag of their own; nil if there are none. For a
+        /// secret option, only the name is listed.
         public var options: [String]?
 
         private enum CodingKeys: String, CodingKey {
@@ -92,10 +100,10 @@ public struct RepositoryAnswer: Hashable, Codable, Sendable {
 
     public var verdict = CommandAnswer.Verdict.accepted
     public var lines: [String]
-    /// Nil when there are no backups.
+    /// The settings of the first repository; nil if backups are off.
     public var settings: Settings?
     public var second: Settings?
-    /// Whether the settings differ from those before; nil when they were only shown.
+    /// Whether the command changed the settings; nil if it only displayed them.
     public var changed: Bool?
 
     private enum CodingKeys: String, CodingKey {

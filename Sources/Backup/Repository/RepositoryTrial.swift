@@ -2,36 +2,46 @@ internal import Platform
 public import Postgres
 public import Supervision
 
-/// One step by which a member tests a backup repository for `matriarch backup configure`.
+/// One step of the test that the members run on a backup repository for `matriarch backup configure`.
 ///
-/// The members write into a stanza that exists only for the trial. That proves that they see one and the same
-/// repository, takes no command that pgBackRest reserves for itself, and leaves the cluster's stanza alone.
+/// All members write into a temporary pgBackRest stanza that exists only for the test. This proves that they
+/// all see the same repository. It also avoids pgBackRest's internal commands, and does not touch the
+/// cluster's real stanza.
 public struct RepositoryTrial: Hashable, Codable, Sendable {
     public enum Step: String, Codable, Sendable {
-        /// All members: pgBackRest and Postgres are fit for it. Nothing is written.
+        /// Every member checks that its pgBackRest and Postgres can use the repository. Nothing is written to
+        /// the repository.
         case look = "look"
-        /// The primary: the repository is this cluster's or empty, and gets the trial's stanza.
+        /// The primary checks that the repository is empty or belongs to this cluster, and creates the
+        /// temporary stanza.
         case open = "open"
-        /// All members: write into that stanza.
+        /// Every member writes a file into the temporary stanza.
         case join = "join"
-        /// The primary: leave the repository as it was found.
+        /// The primary removes the temporary stanza and the directories that the test created, which leaves
+        /// the repository as it was.
         case undo = "undo"
-        /// The primary: replace the trial's stanza with the cluster's.
+        /// The primary removes the temporary stanza, and creates the cluster's real stanza.
         case keep = "keep"
-        /// The primary, once the policy is committed: see a WAL segment arrive.
+        /// After the new backup settings are committed, the primary checks that a WAL segment arrives in the
+        /// repository.
         case confirm = "confirm"
 
-        /// The step's own waits end sooner, unless a disk hangs.
+        /// The time limit for the whole step. The timeouts inside the step are shorter, so this limit is
+        /// reached only if a disk hangs.
         public var limit: Duration { .seconds(self == .look ? 20 : 100) }
     }
 
+    /// The result of one step on one member.
     public struct Outcome: Hashable, Codable, Sendable {
         public var failure: String?
-        /// The setting by which the operator's own archiver runs.
+        /// The name of the parameter (`archive_command` or `archive_library`) with which the operator runs
+        /// their own WAL archiver; nil if there is no such archiver.
         public var ownArchiver: String?
-        /// `archive_mode` is off in the running Postgres.
+        /// Whether Postgres needs a restart before it can archive, because `archive_mode` is off in the
+        /// running server.
         public var needsRestart = false
-        /// See `RepositoryTrial.absent`.
+        /// The directories that did not exist before the step `open`, parents first. They are passed back in
+        /// `RepositoryTrial.absent`.
         public var absent: [String] = []
 
         public init(failure: String? = nil) { self.failure = failure }
@@ -40,10 +50,12 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
     public var step = Step.look
     public let policy: BackupPolicy
     private let stanza: String
-    /// The directories that did not exist before `open`, parents first.
+    /// The directories that did not exist before the step `open`, parents first. The step `undo` removes them
+    /// again.
     public var absent: [String] = []
 
-    /// Nil from an agent of release 0.3.
+    /// Whether the first or the second repository is tested; nil, which means the first, if the request comes
+    /// from an agent of release 0.3.
     private let rank: RepositoryRank?
 
     public init(_ policy: BackupPolicy, as rank: RepositoryRank = .first) {
@@ -53,7 +65,7 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
 
     private var repository: BackupRepository { policy.repository }
 
-    /// This call waits, and must not run on the control thread.
+    /// Runs the step on this member. The call blocks, so it must not run on the agent's control thread.
     public func run(on instance: PostgresInstance) -> Outcome {
         var outcome = Outcome()
         let bench = PgBackRest(instance, stanza: stanza, directory: "\(instance.runtimeDirectory)/\(stanza)")
@@ -76,7 +88,8 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
                 try delete(stanza, bench)
                 RepositoryDirectory.removeIfEmpty(absent)
             case .keep:
-                // With those that an agent left when it died.
+                // This also deletes temporary stanzas that an agent left behind when it crashed during an
+                // earlier test.
                 for name in try bench.allStanzas() where name.hasPrefix(PgBackRest.trialStanzaPrefix) {
                     try delete(name, bench)
                 }
@@ -119,10 +132,12 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
                 "(found stanza \(other), expected \(repository.stanza); two sites can share a "
                     + "repository only if they have the same cluster_name)")
         }
-        // On a stanza that exists this only compares.
+        // If the cluster's stanza exists already, `stanza-create` changes nothing. It only checks that the
+        // stanza matches this database.
         if found.contains(repository.stanza) { try create(repository.stanza, bench) }
         do { try create(stanza, bench) } catch {
-            // A full disk takes the directories, and refuses their files.
+            // On a full disk, pgBackRest creates the stanza's directories but not its files, so the partial
+            // stanza must be removed.
             Self.tidy("remove the temporary pgBackRest stanza after testing the backup repository") {
                 try delete(stanza, bench)
             }
@@ -155,7 +170,8 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
             try tool.run(
                 [PgBackRest.shortTimeoutOption, "--archive-timeout=60", "check"], within: .seconds(70))
         } catch {
-            // With this status pgBackRest says only that no segment has come.
+            // With exit status 82 (archive timeout), pgBackRest only says that no segment arrived. The
+            // archive script's last error gives the actual cause.
             throw BackupError((error.status == 82 ? PushScript(tool).lastError : nil) ?? error.description)
         }
     }
@@ -186,14 +202,16 @@ public struct RepositoryTrial: Hashable, Codable, Sendable {
 
     private func delete(_ name: String, _ bench: PgBackRest) throws {
         let tool = try tool(for: name, bench)
-        // The stop concerns only the trial's own locks.
+        // `stanza-delete` requires a `stop` first. The stop affects only the test's own lock directory, not
+        // the cluster's archiving or backups.
         try tool.run(["stop"], within: PgBackRest.briefLimit)
         try tool.run(
             [PgBackRest.shortTimeoutOption, "--force", "stanza-delete"], within: PgBackRest.briefLimit)
     }
 }
 
-/// How the running Postgres archives.
+/// The WAL archiving parameters of the running Postgres: `archive_mode`, `archive_command` and
+/// `archive_library`.
 struct RunningArchiver {
     let isOn: Bool
     let command: String

@@ -3,7 +3,7 @@ internal import Migration
 internal import Platform
 public import Postgres
 
-/// How far a restore has got.
+/// The progress of a restore: its current phase, and how many bytes of that phase are done.
 public struct RestoreProgress: Hashable, Codable, Sendable {
     public enum Phase: String, Codable, Sendable {
         case copying = "copying"
@@ -12,7 +12,8 @@ public struct RestoreProgress: Hashable, Codable, Sendable {
 
     public var phase: Phase
     public var bytes: UInt64
-    /// An estimate while WAL is replayed to a time.
+    /// The total number of bytes in the current phase. It is only an estimate while WAL is replayed to a
+    /// target time.
     public var totalBytes: UInt64
 
     private enum CodingKeys: String, CodingKey {
@@ -22,56 +23,63 @@ public struct RestoreProgress: Hashable, Codable, Sendable {
     }
 }
 
-/// Restores a backup into an empty directory, and replays WAL until the plan's goal is reached
-/// (docs/internals/backup.md). It leaves the data directory of a primary that was shut down cleanly.
+/// Restores a backup into an empty directory, and replays WAL up to the plan's recovery target
+/// (docs/internals/backup.md). The result is the data directory of a primary that was shut down cleanly.
 public struct Restore {
+    /// What the restored data will be used for.
     public enum Purpose: Sendable {
-        /// A plain Postgres on a machine that may be a member's.
+        /// The data is for a standalone Postgres, on a machine that may also run a cluster member.
         case copy
-        /// Data that is thrown away afterwards.
+        /// The data is for a restore test, and is deleted afterwards.
         case test
-        /// The data of a new cluster. Its tablespaces lie where the old cluster's did.
+        /// The data is for a new cluster. Its tablespaces are restored to the paths that they had in the old
+        /// cluster.
         case cluster
     }
 
     let tool: PgBackRest
     let plan: RestorePlan
     let purpose: Purpose
-    /// The restored directory, with the programs that run on it.
+    /// The Postgres instance for the restored data: the target directory, and the Postgres programs that run
+    /// on it.
     let instance: PostgresInstance
 
-    /// - Parameter directory: an absolute path without links.
+    /// Prepares a restore, without changing anything yet.
+    ///
+    /// - Parameter directory: The target directory, as an absolute path without symbolic links.
     public init(_ plan: RestorePlan, from tool: PgBackRest, into directory: String, for purpose: Purpose) {
         var instance = tool.instance
         (instance.dataDirectory, instance.walDirectory) = (directory, nil)
         (self.plan, self.tool, self.purpose, self.instance) = (plan, tool, purpose, instance)
     }
 
-    /// What a restore has found out, for the operator.
+    /// The result of a successful restore, as it is reported to the operator.
     public struct Outcome {
-        /// The time of the last transaction that was replayed, if there was one.
+        /// The timestamp of the last transaction that was replayed; nil if none was replayed.
         public var lastCommit: RestoreTime?
         public var notes: [String] = []
     }
 
     private static let workName = "matriarch.restoring"
 
-    /// Holds what is needed only until the restored Postgres is in use.
+    /// A subdirectory of the restored data directory for temporary files. They are needed only until the
+    /// restored Postgres is in use.
     var workDirectory: String { instance.data(Self.workName) }
     public var logFile: String { workDirectory + "/replay.log" }
     private var replayedMarker: String { workDirectory + "/replayed" }
 
-    /// Which restore has copied its backup into the directory and then failed; nil for any other directory.
+    /// Returns the name (see `run`) of an unfinished restore that has already copied its backup into
+    /// `directory`. Returns nil if the directory holds no such restore.
     public static func unfinished(in directory: String) -> String? {
         try? Files.readText("\(directory)/\(workName)/copied")
     }
 
-    /// Blocks, and leaves no process behind. What it wrote stays when it fails, and the next run goes on from
-    /// there.
+    /// Runs the restore. The call blocks, and leaves no process running. If it fails, the files written so
+    /// far are kept, and the next call continues from there.
     ///
     /// - Parameters:
-    ///   - name: says which backup and which target this is, for `unfinished`.
-    ///   - isWanted: asked ten times a second; the restore fails when it says no.
+    ///   - name: A description of the backup and the target. `unfinished` returns it if this restore fails.
+    ///   - isWanted: Polled ten times a second. The restore is cancelled, and throws, when it returns false.
     public func run(
         as name: String, isWanted: () -> Bool, onProgress: @escaping (RestoreProgress) -> Void
     ) throws -> Outcome {
@@ -82,7 +90,8 @@ public struct Restore {
             try Files.replaceDurably(workDirectory + "/copied", Array(name.utf8))
         }
         let settings = RestoredSettings(instance: instance)
-        // What an earlier run has changed in the settings is told too.
+        // The notes are collected in a file, so that settings which an earlier, failed run changed are
+        // reported too.
         let (notes, changes) = (workDirectory + "/notes", try settings.fit())
         _ = try Files.append(notes, Array(changes.map { $0 + "\n" }.joined().utf8))
         var outcome = Outcome(notes: try Files.readText(notes).split(separator: "\n").map(String.init))
@@ -98,18 +107,22 @@ public struct Restore {
         return outcome
     }
 
-    /// Gives a new cluster the rules that its origin last had, which may be newer than the backup.
+    /// Gives a new cluster the latest access rules (pg_hba.conf and pg_ident.conf) of the original cluster.
+    /// The rules in the repository's `note` may be newer than those in the backup.
     public func keepRules(of note: RepositoryNote) throws {
         try CopySettings(copy: instance).replaceRules(by: note.access)
     }
 
-    /// Removes the work files of a restore that has succeeded.
+    /// Removes the temporary files of a restore that has succeeded.
     public static func finish(in directory: String) throws {
         try Files.removeTree("\(directory)/\(workName)")
     }
 
-    /// pgBackRest puts no tablespace inside the data directory that it writes, so that one begins a level
-    /// lower. It makes plain directories and files of all other links, such as `pg_wal`.
+    /// Runs `pgbackrest restore` to copy the backup's files into the target directory.
+    ///
+    /// pgBackRest refuses to put a tablespace inside the data directory that it writes. So it restores into a
+    /// subdirectory, whose contents are then moved up. All symbolic links other than tablespaces, such as
+    /// `pg_wal`, are restored as plain directories and files.
     private func copyBackup(_ isWanted: () -> Bool, _ onProgress: @escaping (RestoreProgress) -> Void) throws
     {
         let lower = workDirectory + "/data"
@@ -137,7 +150,8 @@ public struct Restore {
         try Files.syncDirectory(instance.dataDirectory)
     }
 
-    /// Removes what a restore wrote, however it ended. The directory itself stays.
+    /// Removes everything that a restore wrote into `directory`, whether the restore succeeded or not. The
+    /// directory itself is kept.
     public static func empty(_ directory: String) throws {
         guard Files.isDirectory(directory) else { return }
         try RestoreTablespaces.unlock(in: directory)
@@ -148,7 +162,8 @@ public struct Restore {
 }
 
 extension Restore {
-    /// The absolute path without links. Its last parts need not exist.
+    /// Returns `path` as an absolute path with all symbolic links resolved. The last components of the path
+    /// do not need to exist.
     public static func resolved(_ path: String) -> String {
         if let real = realpath(path, nil) {
             defer { free(real) }

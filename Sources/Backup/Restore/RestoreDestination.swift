@@ -2,21 +2,22 @@ internal import Glibc
 internal import Platform
 public import Postgres
 
-/// The directory that `matriarch restore` fills.
+/// Checks and creates the target directory of `matriarch restore`.
 public struct RestoreDestination {
-    /// Absolute and without links.
+    /// The directory's absolute path, with symbolic links resolved.
     public let path: String
 
     public init(_ path: String) { self.path = Restore.resolved(path) }
 
-    /// The directory itself, or the nearest one above it that exists.
+    /// The path of the target directory if it exists, or else the path of its nearest existing parent.
     public var existingPart: String {
         var part = path
         while !Files.exists(part), part != "/" { part = Files.directory(of: part) }
         return part
     }
 
-    /// - Throws: unless it is missing or empty, or holds a restore that can go on.
+    /// Throws unless the directory is missing, is empty, or holds an unfinished restore that can be
+    /// continued.
     public func checkEmpty() throws {
         guard !path.utf8.contains(where: { $0 < 0x20 }) else {
             throw BackupError("the directory's name has a line break or a control character")
@@ -28,8 +29,9 @@ public struct RestoreDestination {
         throw BackupError("\(path) is not empty: a restore needs a new or an empty directory")
     }
 
-    /// - Parameter others: more directories that are not the operator's to fill.
-    /// - Throws: when it is in or above one of the member's directories.
+    /// Throws if the target directory is inside one of this member's own directories, or contains one.
+    ///
+    /// - Parameter others: Further directories that the restore must not write into.
     public func checkApart(from instance: PostgresInstance, and others: [String]) throws {
         let data = instance.dataDirectory
         let own = [data, data + "/pg_wal", instance.walDirectory ?? data, instance.runtimeDirectory]
@@ -44,7 +46,8 @@ public struct RestoreDestination {
         }
     }
 
-    /// Creates it for a user, or gives the empty one to that user.
+    /// Creates the directory if it is missing, and sets its mode to 0700. If the process runs as root, it
+    /// also makes `user` the directory's owner.
     public func make(for user: (uid: UInt32, gid: UInt32)) throws {
         let mask = umask(0o022)
         defer { umask(mask) }
@@ -57,7 +60,7 @@ public struct RestoreDestination {
         try system("chmod", path) { fchmod(descriptor, 0o700) }
     }
 
-    /// Removes the empty directories that `make` created below `existing`.
+    /// Removes the empty directories that `make` created below the path `existing`.
     public func unmake(below existing: String) throws {
         var part = path
         while part != existing, part != "/" {

@@ -1,21 +1,24 @@
 public import Postgres
 public import Supervision
 
-/// What the operator wants back.
+/// The point to which the operator wants to restore the database: a time, an LSN, or the latest possible
+/// point.
 public enum RestoreTarget: Hashable, Sendable {
     case time(RestoreTime)
     case position(LSN)
     case latest
 }
 
-/// The backup to restore, and how far to replay WAL on it.
+/// The plan for one restore: which backup to restore, and how far to replay WAL on top of it.
 public struct RestorePlan: Hashable, Sendable {
+    /// The point at which WAL replay must stop.
     public enum Goal: Hashable, Sendable, CustomStringConvertible {
         /// Replay stops before the first commit after this time.
         case time(RestoreTime)
-        /// Replay stops before the first record at or after this position.
+        /// Replay stops before the first WAL record at or after this LSN.
         case position(LSN)
-        /// No record follows that could stop the replay: it must read the segment that ends here.
+        /// Replay runs to the end of the archive, because no later WAL record exists at which it could stop.
+        /// It succeeds only if it has read the segment that ends at this LSN.
         case endOfArchive(LSN)
 
         public var description: String {
@@ -31,20 +34,26 @@ public struct RestorePlan: Hashable, Sendable {
     public let bytes: UInt64
     public internal(set) var goal: Goal
     public let timeline: Timeline
-    /// The WAL to replay. For a time, `end` is an upper bound.
+    /// The LSN at which WAL replay starts. `end` is the LSN at which replay ends, or an upper bound for that
+    /// LSN if the target is a time.
     let start: LSN
     let end: LSN
-    /// For a time: the end of the archived WAL, unless a primary has committed after that time.
+    /// The LSN at which the archived WAL ends, if the target is a time. It is nil for other targets, and also
+    /// if a running primary has committed a transaction after the target time, at which replay is certain to
+    /// stop.
     private(set) var lastArchived: LSN?
 
-    /// When the backup ended.
+    /// The time at which the backup ended.
     let consistentAt: RestoreTime
-    /// The backup has damaged pages.
+    /// Whether the backup to be restored contains pages with a wrong checksum.
     let hasErrors: Bool
-    /// Says that the backup nearest to the target is damaged, and what the restore does about it.
+    /// A message that says that the backup nearest to the target is damaged, and which backup is restored as
+    /// a result; nil if that backup is undamaged.
     public private(set) var damage: String?
 
-    /// - Throws: for a target that can't be restored, with the nearest one that can.
+    /// Chooses the backup and the stopping point for a restore to `target`.
+    ///
+    /// - Throws: An error if the target cannot be restored. The message names the nearest target that can.
     public init(to target: RestoreTarget, from source: RestoreSource, in catalog: BackupCatalog)
         throws(BackupError)
     {
@@ -69,7 +78,8 @@ public struct RestorePlan: Hashable, Sendable {
             end = source.mark?.lsn ?? latest.span.to.lsn
             goal = source.mark == nil ? .endOfArchive(end) : .position(end)
         }
-        // WAL does not carry the damage of a disk, so an earlier backup gives the same data without it.
+        // If the nearest backup is damaged, an earlier one is preferred. Disk corruption does not spread
+        // through WAL, so replaying from an earlier backup gives the same data without the damage.
         let nearest = choice.backup
         let sound = catalog.backups(in: choice.span).last {
             !$0.hasErrors && $0.isBroken != true && $0.stop < nearest.stop
@@ -91,10 +101,12 @@ public struct RestorePlan: Hashable, Sendable {
                 ? ", so the restored data has the same damage" : ", so \(backup) is restored instead")
     }
 
-    /// An estimate: replay adds WAL and may add data.
+    /// An estimate of the disk space that the restore needs, in bytes. It includes room for WAL replay, which
+    /// fetches WAL and may grow the data.
     public var neededBytes: UInt64 { bytes + min(start.behind(end) * 2, 1 << 30) + (32 << 20) }
 }
 
+/// Finds the backup and the range of archived WAL from which a given time or LSN can be restored.
 private struct Chooser {
     typealias Choice = (backup: BackupCatalog.Backup, span: BackupCatalog.Span)
 
@@ -102,7 +114,9 @@ private struct Chooser {
     let mark: RestoreMark?
     let last: BackupCatalog.Span
 
-    /// - Returns: nil when no primary has named the present, and the archive has no gap.
+    /// Returns the backup to use for a restore to the primary's current WAL position (`mark`). Returns nil if
+    /// no primary has reported a position and the archive has no gap. Throws if the present cannot be
+    /// reached.
     func present() throws(BackupError) -> Choice? {
         if let mark, let choice = catalog.choice(forLSN: mark.lsn), mark.lsn < choice.span.to.lsn {
             return choice
@@ -129,7 +143,8 @@ private struct Chooser {
                 "\(time) is in the future: the latest possible target is the current time, \(now) (--latest)")
         }
         for span in catalog.spans.reversed() where time <= lastTime(of: span) {
-            // A backup's end is known to the second. Within that second it is tried if no other one serves.
+            // A backup's end time is known only to the second. A backup that ended in the same second as the
+            // target may be too late, so it is used only if there is no earlier backup.
             let backups = catalog.backups(in: span).filter { RestoreTime(seconds: $0.ended) <= time }
             let sure = backups.last { RestoreTime(seconds: $0.ended + 1) <= time }
             if let backup = sure ?? backups.first { return (backup, span) }
@@ -148,7 +163,7 @@ private struct Chooser {
         if let mark, (span.from.lsn..<span.to.lsn).contains(mark.lsn) {
             return RestoreTime(microseconds: mark.time)
         }
-        // The archive's times are rounded down to the second.
+        // Archiving times are rounded down to the second, so one second is added.
         return RestoreTime(seconds: span.to.time + 1)
     }
 

@@ -2,16 +2,20 @@ internal import Glibc
 internal import Platform
 internal import Supervision
 
-/// Has pgBackRest fetch the next WAL segments while Postgres replays.
+/// Makes pgBackRest fetch the next WAL segments in the background while Postgres replays WAL during a
+/// restore.
 struct RestorePrefetch {
     let restore: Restore
 
-    /// Less WAL is not worth the processes.
+    /// The size of the prefetch queue, in bytes. A restore that replays less WAL than this does not prefetch,
+    /// because starting the extra processes would not pay off.
     private static let queueBytes: UInt64 = 256 << 20
 
     private var spool: String { restore.workDirectory + "/spool" }
 
-    /// For `archive-get`. A restore test runs beside a member's own Postgres, and takes its time.
+    /// The options for `pgbackrest archive-get` that turn on prefetching; empty if prefetching is not used. A
+    /// restore test never prefetches, because it shares the machine with a member's Postgres and is not
+    /// urgent.
     var options: [String] {
         guard restore.purpose != .test, restore.plan.start.behind(restore.plan.end) > Self.queueBytes else {
             return []
@@ -22,7 +26,8 @@ struct RestorePrefetch {
         ]
     }
 
-    /// The processes outlive Postgres.
+    /// Kills pgBackRest's prefetch processes, which keep running after Postgres has exited, and removes their
+    /// spool directory.
     func end() throws {
         guard Files.exists(spool) else { return }
         var found: [ProcessHandle]

@@ -3,37 +3,43 @@ internal import Platform
 internal import Postgres
 internal import Supervision
 
-/// Runs Postgres on a restored backup until it has replayed to the goal and was promoted, and stops it.
+/// Starts a temporary Postgres on a restored backup, waits until it has replayed WAL up to the recovery
+/// target and is promoted, and then stops it.
 ///
-/// This Postgres admits no session and ends with the calling thread. All that belongs to the restore is on
-/// its command line, so that no later start reads the repository.
+/// This Postgres accepts no connections, and dies when the calling thread exits. All recovery settings are
+/// passed on its command line, so that no later start of the restored data reads from the repository.
 struct RestoreReplay {
     private let restore: Restore
     private var instance: PostgresInstance { restore.instance }
     private var plan: RestorePlan
-    /// The cluster may have raised `max_prepared_transactions` since the backup.
+    /// The value of `max_prepared_transactions` for the replay. It starts high and is raised on demand,
+    /// because the cluster may have raised that setting after the backup was taken.
     private(set) var preparedLimit = 1000
 
     private var bufferMegabytes = 128
 
-    /// Postgres' own limit for that setting, with room for the other backends.
+    /// The highest value that is tried for `max_prepared_transactions`. It is Postgres' own limit on the
+    /// number of backends, less some room for the other backends.
     private static let mostPrepared = 256_000
     private static let mostLogBytes = 1 << 18
 
     init(_ restore: Restore) { (self.restore, plan) = (restore, restore.plan) }
 
-    /// What the server log has said so far.
+    /// The log of the temporary Postgres, and the facts about the replay that have been parsed from it so
+    /// far.
     struct ServerLog {
         private var splitter = LineSplitter()
-        /// Its end.
+        /// The most recent part of the log's text.
         private(set) var bytes: [UInt8] = []
-        /// The errors of Postgres and of pgBackRest, with their details; the newest last.
+        /// The last three error lines from Postgres and pgBackRest, oldest first.
         private(set) var errors: [String] = []
-        /// The highest segment that came from the archive, without its timeline.
+        /// The name of the highest WAL segment that was fetched from the archive, without the first eight
+        /// digits (the timeline); empty if none was fetched.
         private(set) var segment = ""
         private(set) var lastCommit: RestoreTime?
         private(set) var hasStoppedAtTarget = false
-        /// The record of a CREATE TABLESPACE that Postgres failed to replay.
+        /// The LSN of a CREATE TABLESPACE record that Postgres failed to replay; nil if there was no such
+        /// failure.
         private(set) var tablespaceRecord: LSN?
 
         mutating func take(_ bytes: ArraySlice<UInt8>) {
@@ -64,7 +70,8 @@ struct RestoreReplay {
         _ outcome: inout Restore.Outcome, _ isWanted: () -> Bool, _ onProgress: (RestoreProgress) -> Void
     ) throws {
         let control = try ControlData.read(instance)
-        // Another Postgres may run here, and little WAL touches few pages.
+        // `shared_buffers` is kept moderate, because another Postgres may run on this machine, and a small
+        // amount of WAL touches only a few pages.
         let useful = min(try instance.memoryMegabytes / 8, Int(plan.start.behind(plan.end) >> 20))
         bufferMegabytes = max(bufferMegabytes, useful)
         let tablespaces = RestoreTablespaces(restore: restore, segmentBytes: control.segmentBytes)
@@ -85,7 +92,8 @@ struct RestoreReplay {
             } else if case .time(let time) = plan.goal, let end = plan.lastArchived,
                 log.says("recovery ended before configured"), Self.end(of: log, control) ?? .zero >= end
             {
-                // Postgres stops at a time only when it meets a later commit.
+                // Postgres treats a target time as reached only when it finds a later commit. The archive has
+                // none, so the replay is repeated with the end of the archive as its target.
                 plan.goal = .endOfArchive(end)
                 outcome.notes.append(
                     "the restore includes every archived transaction, because none is later than the "
@@ -98,7 +106,8 @@ struct RestoreReplay {
         }
     }
 
-    /// After `run`: says that replay has stopped at a timestamp that is out of order, or may have.
+    /// Returns a warning if the replay to a target time stopped too early because a timestamp in the WAL was
+    /// out of order, or if this could not be checked. Returns nil otherwise. Call this method after `run`.
     func earlyStop(after lastCommit: RestoreTime?, _ isWanted: () -> Bool) -> String? {
         guard case .time(let target) = plan.goal else { return nil }
         var order = CommitOrder(target: target, lastRestored: lastCommit ?? plan.consistentAt)
@@ -110,21 +119,26 @@ struct RestoreReplay {
         return order.warning
     }
 
-    /// The end of the last segment that came from the archive.
+    /// Returns the end LSN of the last WAL segment that was fetched from the archive, or nil if none was
+    /// fetched.
     private static func end(of log: ServerLog, _ control: ControlData) -> LSN? {
         start(ofSegment: log.segment, control).map { LSN($0.bytes + control.segmentBytes) }
     }
 
-    /// - Returns: no exit if Postgres was promoted and then stopped cleanly.
+    /// Runs Postgres once, until it is promoted or fails.
+    ///
+    /// - Returns: The server log, and the exit status of Postgres. The status is nil if Postgres was promoted
+    ///   and then shut down cleanly.
     private func replay(
         _ control: ControlData, _ isWanted: () -> Bool, _ onProgress: (RestoreProgress) -> Void
     ) throws -> (ServerLog, ChildProcess.Exit?) {
         let arguments = ["-D", instance.dataDirectory] + ManagedSettings.asArguments(settings(control))
         let server = try PrivateServer.start(instance, arguments, keeping: 1 << 12)
         var (log, isStopping) = (ServerLog(), false)
-        // After SIGQUIT the postmaster kills the children that do not obey within seconds.
+        // A cancelled restore sends only SIGQUIT. The postmaster itself then kills any child process that has
+        // not exited within a few seconds.
         let exit = try server.finish(every: .milliseconds(50), stopping: (SIGQUIT, nil)) {
-            // With `hot_standby` off, Postgres is ready only after the promotion.
+            // Because `hot_standby` is off, Postgres reports that it is ready only after the promotion.
             let file = PostmasterFile(in: instance.dataDirectory)
             if !isStopping, file?.pid == server.pid, file?.isReady == true {
                 try server.signal(SIGINT)
@@ -150,8 +164,10 @@ struct RestoreReplay {
         return LSN((high << 32) + low * control.segmentBytes)
     }
 
-    /// Postgres takes a segment that it can't fetch for the end of the archive, so only the goal tells a
-    /// hole from success.
+    /// Throws unless the replay reached the recovery target and Postgres then shut down cleanly.
+    ///
+    /// Postgres treats a segment that it cannot fetch as the end of the archive. So only the check for the
+    /// target can distinguish a gap in the WAL from success.
     private func judge(_ log: ServerLog, _ exit: ChildProcess.Exit?, _ control: ControlData) throws {
         let read = Self.end(of: log, control)
         var isReached = log.hasStoppedAtTarget
@@ -170,11 +186,12 @@ struct RestoreReplay {
         let walMegabytes = max(isTest ? 512 : min(4 * bufferMegabytes, 4096), Int(control.segmentBytes >> 19))
         let own: [(String, String)] = [
             ("data_directory", instance.dataDirectory), ("listen_addresses", ""), ("port", "5432"),
-            // Relative to the data directory, whose path may be too long for a socket.
+            // The socket directory is given relative to the data directory, whose absolute path may be too
+            // long for a Unix socket address.
             ("unix_socket_directories", "."), ("external_pid_file", restore.workDirectory + "/pid"),
             ("hba_file", restore.workDirectory + "/hba.conf"),
             ("ident_file", restore.workDirectory + "/ident.conf"),
-            // A hot standby would need as many connections and workers as the primary had.
+            // With `hot_standby` on, Postgres would need as many connections and workers as the primary had.
             ("hot_standby", "off"), ("max_connections", "20"), ("superuser_reserved_connections", "0"),
             ("max_wal_senders", "0"), ("max_prepared_transactions", String(preparedLimit)),
             ("shared_buffers", isTest ? "32MB" : "\(bufferMegabytes)MB"), ("fsync", isTest ? "off" : "on"),
@@ -183,14 +200,17 @@ struct RestoreReplay {
             ("log_timezone", "UTC"), ("recovery_min_apply_delay", "0"), ("archive_cleanup_command", ""),
             ("recovery_end_command", ""), ("restore_command", restoreCommand(control)),
             ("recovery_target_action", "promote"),
-            // The archive has no history file of the timeline on which archiving began.
+            // "current" avoids the need for a history file. The archive has none for the timeline on which
+            // archiving began.
             ("recovery_target_timeline", plan.timeline <= control.timeline ? "current" : "\(plan.timeline)"),
         ]
         let reserved = instance.version.major >= 16 ? [("reserved_connections", "0")] : []
         return RestoredCopy(instance).isolation + PrivateServer.messages + own + reserved + target
     }
 
-    /// Postgres refuses even an empty target after another one, so ours comes last.
+    /// The `recovery_target…` parameters for the plan. The unused targets are cleared first and the real
+    /// target comes last, because Postgres refuses to set any target, even an empty one, after another is
+    /// set.
     private var target: [(String, String)] {
         let none = PrivateServer.noRecoveryTarget
         return switch plan.goal {
@@ -202,11 +222,13 @@ struct RestoreReplay {
         }
     }
 
-    /// Postgres runs it in the data directory. Segments that `RestoreTablespaces` changed come first.
+    /// Returns the `restore_command` for the replay, which Postgres runs in the data directory. The command
+    /// prefers the segments that `RestoreTablespaces` has modified, and fetches all others with pgBackRest.
     private func restoreCommand(_ control: ControlData) -> String {
         var bound = ""
         if case .endOfArchive(let end) = plan.goal {
-            // The archive may grow meanwhile. A name is compared without its timeline.
+            // The archive may grow during the restore, so the command refuses segments after the planned end.
+            // It compares segment names without their timeline digits.
             let last = WALNames.segment(LSN(end.bytes - 1), timeline: 0, segmentBytes: control.segmentBytes)
             bound = #"name=%f; test "${name#????????}" '>' \#(last.suffix(16)) && exit 1; "#
         }

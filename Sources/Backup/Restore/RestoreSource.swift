@@ -1,25 +1,32 @@
 public import Postgres
 public import Supervision
 
-/// Where a restore reads, and what a running cluster has to say about it. It holds no secret.
+/// Identifies the repository that a restore reads from, together with the facts that a running cluster can
+/// supply, such as its timeline history. It contains no secrets.
 public struct RestoreSource: Hashable, Codable, Sendable {
     public var location: String
     public var stanza: String
-    /// Nil from an agent of release 0.3.
+    /// Whether this is the cluster's first or second repository; nil if the value comes from an agent of
+    /// release 0.3.
     public var rank: RepositoryRank?
-    /// The location of the cluster's other repository, if the operator has named none.
+    /// The location of the cluster's other repository. It is nil if the cluster has only one, or if the
+    /// operator chose a repository with `--from`.
     public var otherLocation: String?
+    /// The primary's current WAL position and time; nil if no primary has reported them.
     public var mark: RestoreMark?
-    /// Why the primary has named no position.
+    /// The reason why the primary has not reported its current WAL position (`mark`).
     public var whyNoMark: String?
     private var systemIdentifier: UInt64?
-    /// Where the cluster's history left each former timeline.
+    /// Each earlier timeline of the cluster, with the LSN at which the cluster switched away from it.
     private var forks: [Position] = []
-    /// Nil without a cluster.
+    /// The cluster's current timeline; nil if the restore runs without a cluster.
     private var timeline: Timeline?
-    /// Nil from an agent of release 0.3.
+    /// The system identifiers that the cluster has had across major upgrades; nil if the value comes from an
+    /// agent of release 0.3.
     private var systems: [UInt64]?
-    /// Those that the last major upgrade has named, which a rollback has left unused.
+    /// The location of the Postgres programs for the target version of the last major upgrade; nil if no
+    /// upgrade is recorded. After a rollback, the cluster itself does not run these programs, but that
+    /// version's backups need them.
     private var programs: PostgresPrograms?
 
     private enum CodingKeys: String, CodingKey {
@@ -44,7 +51,8 @@ public struct RestoreSource: Hashable, Codable, Sendable {
         forks = cluster.branches.map { Position(timeline: $0.timeline, lsn: $0.left) }
     }
 
-    /// The same for the repository at `otherLocation`.
+    /// A copy of this value that reads from the repository at `otherLocation` instead; nil if `otherLocation`
+    /// is nil.
     public var other: RestoreSource? {
         otherLocation.map { location in
             var other = self
@@ -55,18 +63,22 @@ public struct RestoreSource: Hashable, Codable, Sendable {
         }
     }
 
-    /// For the cluster's own repository.
+    /// Returns the pgBackRest runner that uses this member's configuration for the cluster's own repository.
     public func tool(on instance: PostgresInstance) -> PgBackRest {
         PgBackRest(instance, stanza: stanza, rank: rank ?? .first)
     }
 
-    /// Reads the repository, and chooses version, backup and goal. Blocks.
+    /// Reads the repository, and chooses the major version, the backup and the stopping point for a restore.
+    /// The call blocks.
     ///
     /// - Parameters:
-    ///   - major: the version to take where several would do.
-    ///   - directory: where the chosen version's programs are; nil has them looked for.
-    ///   - isTest: a backup that has failed a restore test is tried again, since its files may be back.
-    /// - Returns: the plan, the tool with the programs of the chosen version, and that version's catalog.
+    ///   - major: The major version to restore if several versions could reach the target.
+    ///   - directory: The directory with the Postgres programs of the chosen version. If nil, they are
+    ///     searched for.
+    ///   - isTest: Whether the plan is for a restore test. A test also retries a backup that failed an
+    ///     earlier test, because its files may have been put back.
+    /// - Returns: The plan, a pgBackRest runner with the programs of the chosen version, and the catalog of
+    ///   that version.
     public func plan(
         to target: RestoreTarget, major: Int? = nil, programsIn directory: String? = nil, by tool: PgBackRest,
         isTest: Bool = false, isWanted: @escaping () -> Bool

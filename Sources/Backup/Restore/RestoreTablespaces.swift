@@ -3,14 +3,17 @@ internal import Platform
 internal import Postgres
 internal import Supervision
 
-/// Decides where the tablespaces go that were created after the backup.
+/// Controls where a restore puts the tablespaces that were created after the backup.
 ///
-/// Replaying CREATE TABLESPACE links to the path that the primary used. On a member that is the live
-/// tablespace, and replay would write into it. So `pg_tblspc` is read-only, and Postgres fails at such a
-/// record. The record's path is then emptied in a private copy of its segment, which to Postgres means
-/// whatever `pg_tblspc` has for that OID, and replay begins again at its last restartpoint.
+/// Replaying CREATE TABLESPACE creates a link to the path that the primary used. On a member's machine that
+/// path is the live tablespace, and replay would write into it. To prevent this, `pg_tblspc` is made
+/// read-only, so that Postgres fails at such a record.
+///
+/// The path in the record is then replaced with an empty string, in a private copy of the WAL segment. With
+/// an empty path, Postgres uses whichever entry `pg_tblspc` has for the tablespace's OID. Replay then resumes
+/// from its last restartpoint.
 struct RestoreTablespaces {
-    /// Relative to the data directory.
+    /// The directory for the modified copies of WAL segments, relative to the data directory.
     static let changedSegments = "matriarch.restoring/wal"
 
     let restore: Restore
@@ -25,8 +28,11 @@ struct RestoreTablespaces {
         if Files.kind(of: links) == S_IFDIR { try system("chmod", links) { chmod(links, 0o700) } }
     }
 
-    /// The layout is that of access/xlogrecord.h: a header of 24 bytes that begins with the record's length
-    /// and ends with its checksum; and, as the record's last bytes, the OID and the path.
+    /// Empties the path in the CREATE TABLESPACE record at `start`, and creates the tablespace's entry in
+    /// `pg_tblspc`.
+    ///
+    /// The record's layout is defined in access/xlogrecord.h. Its 24-byte header begins with the record's
+    /// length and ends with its checksum. The last bytes of the record are the tablespace's OID and path.
     func redirect(createdAt start: LSN) throws {
         try Files.makeDirectory(changed)
         let length = UInt32(littleEndianBytes: try read(4, at: start))
@@ -46,13 +52,15 @@ struct RestoreTablespaces {
             rest = rest.dropFirst(piece.count)
         }
         try Self.unlock(in: restore.instance.dataDirectory)
-        // The backup has a link already if the tablespace was created while it ran.
+        // If the tablespace was created while the backup was running, the backup already contains its link.
         let directory = "\(links)/\(UInt32(littleEndianBytes: record[data..<data + 4]))"
         if !Files.exists(directory) { try make(directory, for: location) }
         try lock()
     }
 
-    /// A copy keeps the tablespace inside. A new cluster needs it at its old path, on all members alike.
+    /// Creates a tablespace's entry in `pg_tblspc`. A standalone copy or a restore test gets a plain
+    /// directory inside the data directory. A new cluster gets a link to the original path, because the
+    /// tablespace must have the same path on all members.
     private func make(_ entry: String, for location: String) throws {
         guard restore.purpose == .cluster, !location.isEmpty else { return try Files.makeDirectory(entry) }
         try Files.makeDirectories(location, mode: 0o700)
@@ -64,7 +72,8 @@ struct RestoreTablespaces {
         try Files.replaceLink(entry, to: location)
     }
 
-    /// Replaying DROP TABLESPACE could not remove the entry in `pg_tblspc`.
+    /// Removes the entries of dropped tablespaces from `pg_tblspc`. Replaying DROP TABLESPACE could not
+    /// remove them, because the directory was read-only.
     func removeDropped() throws {
         for oid in try Files.list(links) where try versionDirectories(in: "\(links)/\(oid)").isEmpty {
             try Files.removeTree("\(links)/\(oid)")
@@ -76,7 +85,8 @@ struct RestoreTablespaces {
         return try Files.list(location).filter { $0.hasPrefix(prefix) }
     }
 
-    /// Where the main data begins in a record that refers to no block.
+    /// Returns the offset of the main data in a WAL record that has no block references, or nil if the record
+    /// cannot be parsed.
     private static func mainData(of record: [UInt8]) -> Int? {
         let sizes: [UInt8: Int] = [252: 4, 253: 2, 254: 4, 255: 1]
         var index = 24
@@ -101,7 +111,8 @@ struct RestoreTablespaces {
         return bytes
     }
 
-    /// Where the first bytes of a record lie, between the headers of pages.
+    /// Returns the file ranges that hold the first `count` bytes of the WAL record at `start`. There can be
+    /// several ranges, because page headers and segment boundaries interrupt a record.
     private func pieces(_ count: Int, at start: LSN) throws -> [(path: String, offset: UInt64, count: Int)] {
         var (position, left) = (start, count)
         var pieces: [(path: String, offset: UInt64, count: Int)] = []
@@ -114,7 +125,8 @@ struct RestoreTablespaces {
         return pieces
     }
 
-    /// Postgres has left the segments that it read last in `pg_wal`.
+    /// Returns the path of a modifiable copy of the WAL segment that contains `position`. The copy is made
+    /// from `pg_wal`, where Postgres has left the segments that it read last.
     private func privateCopy(ofSegmentAt position: LSN) throws -> String {
         let wal = restore.instance.data("pg_wal")
         let number = WALNames.segment(position, timeline: 0, segmentBytes: segmentBytes).suffix(16)

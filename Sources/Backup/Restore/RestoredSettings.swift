@@ -2,23 +2,28 @@ internal import Config
 internal import Platform
 internal import Postgres
 
-/// Makes the settings of a backup fit the machine and the moment that it is restored on. Each change is told.
+/// Adjusts the Postgres settings of a restored backup, so that Postgres can start on this machine and with
+/// the restored data. Every change is reported to the operator.
 ///
-/// Only files inside the restored directory are changed: others may be those of a running Postgres.
+/// Only files inside the restored directory are changed, because files elsewhere may belong to a running
+/// Postgres.
 struct RestoredSettings {
     let instance: PostgresInstance
 
     private static let libraryLists = ["shared", "session", "local"].map { $0 + "_preload_libraries" }
-    /// Postgres names all invalid values at once, but only after all unknown names are gone.
+    /// The maximum number of passes that remove rejected parameters. Several passes are needed because
+    /// Postgres reports invalid values only after all unknown parameters are gone.
     private static let mostRounds = 10
 
-    /// The configuration files in the directory, those that others include too.
+    /// The paths of the configuration files inside the restored directory, including files that other
+    /// configuration files include.
     private var files: [String] {
         var found = ["postgresql.conf", "postgresql.auto.conf"].map(instance.data).filter(Files.exists)
         var next = 0
         while next < found.count {
             let (path, lines) = (found[next], (try? SettingLine.all(in: found[next])) ?? [])
-            // An include that can't be read is dealt with by `fit`.
+            // An included file that cannot be read is skipped here. `fit` comments out the line that includes
+            // a missing file.
             let included = lines.flatMap { (try? SettingInclude($0, in: path)?.files()) ?? [] }.map(
                 Restore.resolved)
             for file in included where Files.kind(of: file) != nil && !found.contains(file) {
@@ -42,9 +47,10 @@ struct RestoredSettings {
             .flatMap { try SettingLine.flattened(SettingLine.all(in: $0), of: $0) }.values
     }
 
-    /// Takes out what this machine lacks: included files, libraries, locales, time zones and the like.
+    /// Removes the settings that refer to something which this machine lacks, such as included files,
+    /// libraries, locales and time zones.
     ///
-    /// - Returns: sentences for the operator.
+    /// - Returns: A message for the operator about each change.
     func fit() throws -> [String] {
         var notes: [String] = []
         try rewrite { line, file in
@@ -87,10 +93,12 @@ struct RestoredSettings {
         return exit.isSuccess ? [] : Set(said.matches(of: #/parameter "([^"]+)"/#).map { $0.1.lowercased() })
     }
 
-    /// The limit may have been raised after the backup, and Postgres needs a place for each transaction that
-    /// was prepared at the restored moment.
+    /// Raises `max_prepared_transactions` if the restored data has more prepared transactions than its
+    /// settings allow. This happens if the cluster raised the setting after the backup was taken.
     ///
-    /// - Parameter limit: the value with which Postgres has recovered them, and their locks.
+    /// - Parameter limit: The new value. It is the value that was used for WAL replay, so it is known to be
+    ///   enough for these transactions and their locks.
+    /// - Returns: A message for the operator if the setting was raised.
     func makeRoomForPrepared(limit: Int) throws -> [String] {
         let (name, count) = ("max_prepared_transactions", try Files.list(instance.data("pg_twophase")).count)
         guard try values()[name].flatMap({ Int($0) }) ?? 0 < count else { return [] }

@@ -3,11 +3,13 @@ internal import Platform
 internal import Postgres
 internal import Supervision
 
-/// Has pg_waldump read the archived WAL after the place at which a restore was promoted.
+/// Uses pg_waldump to read the transactions in the archived WAL after the LSN at which a restore stopped.
+/// `CommitOrder` uses their timestamps to check that the restore missed no commit from before its target
+/// time.
 struct UnrestoredWAL {
     private let restore: Restore
     private let segmentBytes: UInt64
-    /// That of the plan's timeline.
+    /// The history of the timeline that the restore followed.
     private let history: TimelineHistory
     private let start: LSN
 
@@ -24,7 +26,8 @@ struct UnrestoredWAL {
         history = wal.history(restore.plan.timeline) ?? TimelineHistory(parsing: "")
     }
 
-    /// Keeps two segments on disk at most: a record may go on in the next one.
+    /// Passes the transactions to `order` until it has reached a decision. At most two WAL segments are on
+    /// disk at a time. The second is needed because a record may continue in the next segment.
     func read(into order: inout CommitOrder, _ isWanted: () -> Bool) throws {
         let first = start.bytes / segmentBytes
         let last = max(first, (restore.plan.end.bytes - 1) / segmentBytes)
@@ -44,7 +47,8 @@ struct UnrestoredWAL {
         }
     }
 
-    /// pg_waldump follows no history, so all files are named as those of one timeline.
+    /// Returns the local path for the fetched segment with the given number. pg_waldump cannot follow
+    /// timeline switches, so every file is named as if it belonged to timeline 1.
     private func path(_ number: UInt64) -> String {
         restore.workDirectory + "/"
             + WALNames.segment(LSN(number * segmentBytes), timeline: 1, segmentBytes: segmentBytes)
@@ -70,8 +74,12 @@ struct UnrestoredWAL {
         return found
     }
 
-    /// Reads `… lsn: 0/03000060, prev …, desc: COMMIT 2026-12-18 14:00:00.250000 UTC`, and the same
-    /// of an abort or a prepared transaction. A segment may have 400,000, too many for a regular expression.
+    /// Parses the LSN and timestamp from a pg_waldump line such as `… lsn: 0/03000060, prev …, desc: COMMIT
+    /// 2026-12-18 14:00:00.250000 UTC`. Lines for aborts and for the end of prepared transactions are parsed
+    /// too, and any other line returns nil.
+    ///
+    /// The parser uses C string functions, because a segment can have 400,000 such lines and a regular
+    /// expression would be too slow.
     static func transaction(in line: String) -> (LSN, RestoreTime)? {
         line.withCString { text in
             guard let place = strstr(text, "lsn: "),
@@ -88,7 +96,7 @@ struct UnrestoredWAL {
         }
     }
 
-    /// Reads numbers that one character divides.
+    /// Parses `count` numbers from the text at `start`. The numbers are separated by any single character.
     private static func numbers(_ count: Int, at start: UnsafeMutablePointer<CChar>, radix: Int32) -> [Int] {
         var (next, end) = (start, UnsafeMutablePointer<CChar>?.none)
         return (0..<count).map { _ in

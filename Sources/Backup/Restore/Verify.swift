@@ -3,15 +3,16 @@ internal import Platform
 public import Postgres
 public import Supervision
 
-/// How far a restore test has got, as its member tells the one that asked, and that one the command.
+/// The progress or result of a restore test (`matriarch backup verify`). The member that runs the test sends
+/// it to the member that requested the test, which forwards it to the command line.
 public struct VerifyNews: Hashable, Codable, Sendable {
     public var member: String
     public var progress: RestoreProgress?
-    /// Set when the test has ended.
+    /// The result of the test; nil until the test has ended.
     public var result: BackupVerification?
-    /// Why the member makes no test, or has called it off.
+    /// The reason why the member refused to run the test, or cancelled it; nil otherwise.
     public var refusal: String?
-    /// Whether asking again soon would not help.
+    /// Whether the cause of `refusal` is likely to persist, so that retrying soon would not help.
     public var isLasting = false
 
     private enum CodingKeys: String, CodingKey {
@@ -27,24 +28,29 @@ public struct VerifyNews: Hashable, Codable, Sendable {
     }
 }
 
-/// The restore test of one member: restores the newest backup beside the data directory, replays to the
-/// position that the primary named, and removes it all.
+/// Runs a restore test on this member. The test restores the newest backup into a temporary directory next to
+/// the data directory, replays WAL up to an LSN that the primary has supplied, and then deletes the restored
+/// files.
 public struct Verify: Sendable {
-    /// The test is called off before it takes the room that the member's own Postgres needs.
+    /// The disk space, in bytes, that must stay free for the member's own Postgres. The test is cancelled
+    /// before it uses this space.
     private static let reserve: UInt64 = 512 << 20
 
     private let instance: PostgresInstance
     private let member: String
     private let diskLimit: Int?
 
-    /// - Parameter diskLimit: the cluster's `disk_read_only_at`, which the test's files must not reach.
+    /// Prepares a restore test on the member with the given name.
+    ///
+    /// - Parameter diskLimit: The cluster's `disk_read_only_at`, in percent. The test's files must not fill
+    ///   the disk to that level, at which the cluster becomes read-only.
     public init(_ instance: PostgresInstance, member: String, diskLimit: Int? = nil) {
         (self.instance, self.member, self.diskLimit) = (instance, member, diskLimit)
     }
 
     private var directory: String { instance.directory(of: .verify) }
 
-    /// Whether a test that was killed has left its files.
+    /// Whether files of an earlier restore test still exist, because that test was killed.
     public var hasLeftovers: Bool { Files.exists(directory) }
 
     public func removeLeftovers() {
@@ -56,12 +62,14 @@ public struct Verify: Sendable {
         }
     }
 
-    /// Blocks, and lowers the priority of the calling thread for good.
+    /// Runs the test, and returns its result. The call blocks, and permanently lowers the scheduling priority
+    /// of the calling thread.
     public func run(
         _ source: RestoreSource, to mark: RestoreMark, isWanted: @escaping () -> Bool,
         onProgress: @escaping (RestoreProgress) -> Void
     ) -> VerifyNews {
-        // Linux keeps the value for each thread, and its children inherit it.
+        // On Linux the nice value applies only to the calling thread, and to the processes that this thread
+        // starts.
         _ = nice(5)
         removeLeftovers()
         defer { removeLeftovers() }
@@ -102,10 +110,13 @@ public struct Verify: Sendable {
         return news
     }
 
-    /// pgBackRest's statuses for a wrong checksum, a wrong format, a missing file and a failed decryption.
+    /// The exit statuses with which pgBackRest reports a damaged backup file: a wrong checksum, a wrong
+    /// format, a missing file and a failed decryption.
     private static let faultsOfFiles: [Int32] = [26, 29, 55, 95]
 
-    /// The file may be that of an earlier backup, on which the restored one builds.
+    /// Returns the label of the backup whose file is missing or damaged according to `error`, or nil for any
+    /// other error. The result can differ from `label`, because the file may belong to an earlier backup on
+    /// which the restored backup builds.
     private static func brokenBackup(in error: any Error, restoring label: String) -> String? {
         guard let error = error as? BackupError, error.status.map(faultsOfFiles.contains) == true else {
             return nil
@@ -117,8 +128,9 @@ public struct Verify: Sendable {
 }
 
 extension BackupSchedule {
-    /// When the next restore test is due, in seconds since 1970; nil for never. The first one follows the
-    /// first backup by an hour, and one that failed is repeated after a day.
+    /// Returns the time at which the next restore test is due, in seconds since 1970. Returns nil if tests
+    /// are off or there is no backup yet. The first test runs an hour after the first backup, and a failed
+    /// test is repeated after a day. A shorter test interval shortens both delays.
     public func verificationDue(after last: BackupVerification?, _ record: BackupRecord?) -> Int64? {
         guard verifySeconds > 0, let newest = record?.newest else { return nil }
         guard let last else { return (record?.restorableFrom ?? newest.ended) + min(verifySeconds, 3600) }

@@ -3,7 +3,8 @@ internal import Platform
 public import Postgres
 public import Supervision
 
-/// Makes the old server's pg_hba.conf and pg_ident.conf the first access rules of the cluster.
+/// Checks the pg_hba.conf and pg_ident.conf of the server that `matriarch adopt` takes over, and saves them
+/// as the initial access rules of the new cluster.
 struct AdoptedAccess {
     private let settings: AdoptedSettings
     private let terms: AdoptionTerms
@@ -23,7 +24,7 @@ struct AdoptedAccess {
         (self.settings, self.terms) = (settings, terms)
         path = try place("hba")
         rules = try AccessFile(path: path)
-        // Postgres runs without this file.
+        // pg_ident.conf is optional, because Postgres also runs without it.
         let maps = try place("ident")
         ident = try Files.exists(maps) ? AccessFile(path: maps) : nil
     }
@@ -51,7 +52,8 @@ struct AdoptedAccess {
             let own = try OwnNetworks.read(for: client.rules)
             _ = try ClientClasses(client.rules, own)
             var trial = old
-            // systemd makes the runtime directory when the agent starts.
+            // The runtime directory may not exist yet, because systemd creates it when the agent starts. The
+            // test server then uses /tmp.
             if access(trial.runtimeDirectory, W_OK | X_OK) != 0 { trial.runtimeDirectory = "/tmp" }
             if let reason = try TrialServer(trial).obstacle(toLoading: client) {
                 report.lines.append(
@@ -86,7 +88,8 @@ struct AdoptedAccess {
         return notes
     }
 
-    /// How a rule's effect changes.
+    /// Returns a note for the operator if the pg_hba.conf rule will behave differently after the adoption;
+    /// otherwise nil.
     private func change(of rule: HBARule) -> String? {
         if rule.kind == .local { return nil }
         if rule.method == "ident" {
@@ -108,7 +111,8 @@ struct AdoptedAccess {
 
     private var ownAddress: String { old.listenAddresses == "*" ? "127.0.0.1" : old.listenAddresses }
 
-    /// A rule that only Postgres could match, such as one for a group, counts as no match.
+    /// Returns whether the rules let the administrators' role connect from this machine's own address. A rule
+    /// that only Postgres can evaluate, such as one for a group of roles, is treated as not matching.
     private func admitsOperator(_ client: ClientRules) -> Bool {
         let rule = try? AccessMatcher(old, until: BootClock.now()).firstRule(
             of: client.rules, user: old.operatorRole ?? "", database: AgentDatabase.usual,
@@ -118,7 +122,8 @@ struct AdoptedAccess {
 }
 
 extension PostgresInstance {
-    /// The rules of adopted data that waits for this node to bootstrap a cluster; nil when there are none.
+    /// Returns the access rules that `matriarch adopt` saved with the data, for the cluster that this node
+    /// will create. Returns nil if no rules were saved.
     public func adoptedAccess() throws -> AccessPolicy? {
         let places = [adoptedDirectory, dataDirectory].map(PostgresInstance.adoptedAccessFiles)
         guard let files = places.first(where: { Files.exists($0[0]) }) else { return nil }

@@ -1,18 +1,23 @@
 internal import Platform
 internal import Postgres
 
-/// Creates the agent's role in an adopted primary. The agent creates the other roles itself.
+/// Checks the existing roles of a primary that `matriarch adopt` takes over, and creates the agent's own
+/// superuser role in it. The agent creates all other roles later.
 struct AdoptedRoles {
     let old: PostgresInstance
-    /// Nil for a copy of a member's data, whose roles get the new cluster's passwords.
+    /// The node's settings for the new cluster. It is nil when a copy of a member's data is adopted, because
+    /// the roles in a copy simply get the new cluster's passwords.
     let terms: AdoptionTerms?
 
     private static func literal(_ text: String) -> String { "E" + text.asSettingValue }
 
     private var operatorRole: String { old.operatorRole ?? "" }
 
-    /// One row of flags: the agent's role is somebody else's, the replication role exists, the operator's
-    /// role has a password, and the agent's role is ours.
+    /// A query that returns one string of four flags, each `t` or `f`. In order, they say whether:
+    /// - a role with the agent's role name exists but was not created by Matriarch;
+    /// - the replication role exists;
+    /// - the administrators' role has a password;
+    /// - the agent's role exists and was created by Matriarch.
     private var question: String {
         let admin = Self.literal(old.adminRole)
         return """
@@ -25,11 +30,13 @@ struct AdoptedRoles {
             """
     }
 
+    /// The parsed result of `question`: which of the relevant roles exist in the database.
     private struct Found {
         let isAdminTaken: Bool
         let hasReplicationRole: Bool
         let hasPassword: Bool
-        /// An agent or `adopt` has been here before.
+        /// Whether the agent's role was created by Matriarch, that is, by an agent or by an earlier run of
+        /// `adopt`.
         let isKnown: Bool
 
         init?(_ flags: (some StringProtocol)?) {
@@ -60,7 +67,8 @@ struct AdoptedRoles {
         return "do \(Self.literal("begin \(body)end"))"
     }
 
-    /// Roles can be read only through a running server.
+    /// Adds the obstacles and notes that concern roles to `report`. Roles can be read only through a session
+    /// on a running server. Without one, the report says that the roles were not checked.
     func examine(_ server: FormerServer, into report: inout AdoptionReport) throws {
         guard let terms else { return }
         guard let found = Found(try server.ask(question).value) else {
@@ -119,12 +127,14 @@ struct AdoptedRoles {
             + "\(operatorRole)): matriarch password rotate operator --password-file FILE"
     }
 
-    /// While clients still write, this costs them no time.
+    /// Creates the agent's role through a session on the running server. Clients can keep writing meanwhile,
+    /// so this adds no downtime.
     func make(by server: FormerServer) throws { _ = try server.ask(statement) }
 
-    /// In single-user mode no client can connect and no password is needed.
+    /// Creates the agent's role in single-user mode, in which no client can connect and no password is
+    /// needed.
     ///
-    /// - Returns: what `examine` could not tell.
+    /// - Returns: The notes on existing roles, which `examine` could not produce without a session.
     func makeAlone() throws -> [String] {
         let (isSuccess, output, error) = try PrivateServer.runAlone(
             old, question + "\n" + statement, [("shared_buffers", "16MB"), ("huge_pages", "off")],

@@ -2,14 +2,16 @@ internal import Config
 internal import Platform
 internal import Postgres
 
-/// The settings of the old server, as a postgresql.conf and a postgresql.auto.conf that need no other file.
+/// Reads the settings of the server that `matriarch adopt` takes over, and rewrites them as a postgresql.conf
+/// and a postgresql.auto.conf that include no other files.
 struct AdoptedSettings {
-    /// The agent decides where these files lie.
+    /// The parameters for file locations. They are removed, because the agent decides where these files are.
     static let pathKeys: Set = [
         "config_file", "data_directory", "hba_file", "ident_file", "external_pid_file",
         "stats_temp_directory",
     ]
-    /// The agent decides whom a standby follows, who waits for it, and when its recovery ends.
+    /// The parameters for replication and recovery. They are removed, because the agent decides which server
+    /// a standby follows, which standbys are synchronous, and when recovery ends.
     private static let replicationKeys: Set = [
         "primary_conninfo", "primary_slot_name", "synchronous_standby_names", "restore_command",
         "archive_cleanup_command", "recovery_end_command", "promote_trigger_file", "recovery_target",
@@ -17,26 +19,32 @@ struct AdoptedSettings {
         "recovery_target_inclusive", "recovery_target_action", "recovery_target_timeline",
     ]
     static let droppedKeys = pathKeys.union(replicationKeys)
-    /// These name a file or a directory, which may be relative to the data directory.
+    /// The parameters whose value is the path of a file or directory. Such a path may be relative to the data
+    /// directory.
     static let fileKeys: Set = [
         "ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file", "ssl_crl_dir", "ssl_dh_params_file",
         "krb_server_keyfile", "log_directory",
     ]
-    /// The agent's values for these give way to any that the operator has set.
+    /// The parameters for which the agent only supplies a default. A value that the operator has set on the
+    /// old server is kept.
     private static let defaults = [
         "password_encryption", "tcp_keepalives_count", "tcp_keepalives_idle",
         "tcp_keepalives_interval",
     ]
-    /// Postgres' default. A primary with more would pause the replay of standbys that are not adopted yet.
+    /// The minimum `max_wal_senders` for adopted data, which is Postgres' default. The agent's usual, higher
+    /// value on the primary would pause WAL replay on standbys that have not been adopted yet.
     private static let leastWALSenders = 10
-    /// Slots for members and base backups, beside those that are there.
+    /// The number of replication slots needed for members and base backups, in addition to the existing
+    /// slots. If fewer than `least` would be free, `max_replication_slots` is raised so that `ample` are
+    /// free.
     private static let spareSlots = (least: 20, ample: ManagedSettings.walSenders)
 
     let server: FormerServer
     let place: AdoptionPlace
-    /// The old `config_file`.
+    /// The path of the old server's main configuration file (`config_file`).
     let file: String
-    /// The last value of each setting that a file or the command line sets, as it is written there.
+    /// Maps each parameter that is set in a configuration file or on the command line to its effective value,
+    /// exactly as it is written there.
     let assigned: [String: String]
     private(set) var kept = KeptSettings()
     private let main: [SettingLine]
@@ -47,7 +55,8 @@ struct AdoptedSettings {
     init(_ server: FormerServer, _ place: AdoptionPlace) throws {
         (self.server, self.place) = (server, place)
         file = try server.settingsFile()
-        // Postgres names the file and the line of an error.
+        // Postgres parses the files first, because it reports a syntax error with its file name and line
+        // number.
         _ = try server.configured("port", by: file)
         func lines(_ path: String) throws -> [SettingLine] {
             try SettingLine.flattened(
@@ -60,7 +69,7 @@ struct AdoptedSettings {
         kept = try keptSettings()
     }
 
-    /// The value that the old server would start with.
+    /// Returns the value of the parameter `name` that the old server would use if it were started now.
     func configured(_ name: String) throws -> String { try server.configured(name, by: file) }
 
     func number(_ name: String) throws -> Int {
@@ -89,7 +98,8 @@ struct AdoptedSettings {
         return kept
     }
 
-    /// The value that leads to the same file after the move; nil where the old one does.
+    /// Returns a new value for the path parameter `name` that still points to the same file after the data
+    /// directory has moved. Returns nil if the old value needs no change.
     func relocated(_ name: String) -> String? {
         guard Self.fileKeys.contains(name), let value = assigned[name], !place.stays else { return nil }
         if value.hasPrefix(old.dataDirectory + "/") {
@@ -103,10 +113,12 @@ struct AdoptedSettings {
         return (directory == "/" ? "/" : directory + "/") + rest
     }
 
-    /// From PostgreSQL 19 on `pg_hosts.conf` chooses certificates, and is looked for beside the settings.
+    /// Whether Postgres looks for `pg_hosts.conf` in its default location, next to the configuration files.
+    /// From PostgreSQL 19 on, that file selects the TLS certificate for each host name.
     var hasDefaultHostsFile: Bool { old.version.major >= 19 && assigned["hosts_file"] == nil }
 
-    /// Why Postgres would not work with these settings under an agent.
+    /// Returns the reasons why Postgres would not work with these settings under an agent, each with its
+    /// remedy.
     func obstacles() throws -> [String] {
         let replaced = Self.droppedKeys.union(Self.fileKeys).union(ManagedSettings.managedKeys)
         var found = assigned.filter { !replaced.contains($0.key) && place.isBrokenByMove($0.value) }.keys
@@ -144,7 +156,9 @@ struct AdoptedSettings {
     }
 
     func write() throws {
-        // ALTER SYSTEM would win over the former command line, and the agent removes managed keys from it.
+        // Some values are moved to the end of postgresql.conf and removed from postgresql.auto.conf.
+        // Otherwise ALTER SYSTEM would override the values from the old command line, and the values of
+        // agent-managed parameters would be lost when the agent removes them from postgresql.auto.conf.
         let moved = assigned.keys.filter { name in
             server.options.contains { $0.name == name } || relocated(name) != nil
                 || (ManagedSettings.managedKeys.contains(name) && automatic.contains { $0.name == name })

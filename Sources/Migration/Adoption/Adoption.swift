@@ -1,16 +1,18 @@
 internal import Platform
 public import Postgres
 
-/// Prepares an existing data directory for the agent: a primary's, from which this node bootstraps a cluster,
-/// or a standby's, with which it joins one (docs/internals/migration.md: Adoption).
+/// Implements `matriarch adopt`, which prepares an existing data directory for the agent. With a primary's
+/// data, this node then creates a new cluster. With a standby's data, it joins one
+/// (docs/internals/migration.md: Adoption).
 ///
-/// Creating this value makes all checks and changes nothing. After a crash the whole is run again.
+/// The initializer performs all checks and changes nothing, and `run` makes the changes. After a crash, the
+/// adoption is simply run again from the start.
 public struct Adoption {
     public private(set) var report = AdoptionReport()
     public let isStandby: Bool
-    /// Nil when the control file can't be read.
+    /// The system identifier of the data; nil if the control file cannot be read.
     public var systemIdentifier: UInt64? { try? ControlData.read(old).systemIdentifier }
-    /// The port of the Postgres that runs in the directory.
+    /// The port of the Postgres that is running in the data directory; nil if none is running.
     public private(set) var occupiedPort: Int?
 
     private let place: AdoptionPlace
@@ -21,10 +23,13 @@ public struct Adoption {
     private var access: AdoptedAccess?
 
     private var old: PostgresInstance { place.old }
-    /// An earlier run has done all but the move.
+    /// Whether an earlier run has already completed every step except moving the data directory.
     private var isPrepared: Bool { Files.exists(old.adoptedMarker) && !OriginalFiles(old: old).isPending }
 
-    /// - Parameter mayRun: a running Postgres is no obstacle.
+    /// Checks whether `directory` can be adopted, and stores the findings in `report`.
+    ///
+    /// - Parameter mayRun: Whether Postgres may still be running in the directory (`--stop`). If false, a
+    ///   running Postgres is reported as an obstacle.
     public init(of directory: String, by instance: PostgresInstance, terms: AdoptionTerms, mayRun: Bool) {
         var old = instance
         old.dataDirectory = directory
@@ -114,9 +119,10 @@ public struct Adoption {
         return notes
     }
 
-    /// Stops Postgres if it runs, and prepares the directory.
+    /// Stops Postgres if it is running, prepares the data directory for the agent, and moves the directory if
+    /// necessary.
     ///
-    /// - Returns: what was done, in sentences for the operator.
+    /// - Returns: Messages for the operator that describe what was done.
     public func run() throws -> [String] {
         guard report.obstacles.isEmpty, let server else {
             throw PostgresError.refused(

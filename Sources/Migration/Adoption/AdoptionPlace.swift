@@ -2,20 +2,21 @@ internal import Glibc
 internal import Platform
 internal import Postgres
 
-/// Where adopted data lies, where it goes, and whether it can go there.
+/// Checks whether the data directory that `matriarch adopt` takes over can be moved to the agent's
+/// `data_directory`, and moves it.
 struct AdoptionPlace {
     let instance: PostgresInstance
-    /// The same instance with the data directory at its present path.
+    /// A copy of `instance` whose data directory is the path at which the data is before the move.
     let old: PostgresInstance
 
-    /// Whether the directory is `data_directory` itself.
+    /// Whether the data is already at the agent's `data_directory`, so that it does not need to move.
     var stays: Bool { Files.isSame(old.dataDirectory, instance.dataDirectory) }
 
     private var staying: String {
         "set data_directory = '\(old.dataDirectory)' to leave the data where it is"
     }
 
-    /// - Returns: why the directory can't become `data_directory`, each with its remedy.
+    /// Returns the reasons why the data cannot be used at `data_directory`, each with its remedy.
     func obstacles() throws -> [String] {
         var found: [String] = []
         for other in [instance.dataDirectory, instance.adoptedDirectory]
@@ -35,7 +36,8 @@ struct AdoptionPlace {
                     + "point or a symbolic link. Set data_directory to a subdirectory of that path")
         }
         let (from, to) = (Files.directory(of: old.dataDirectory), Files.directory(of: instance.dataDirectory))
-        // The agent keeps markers and clones beside the data directory.
+        // The parent directories must be writable, because the agent creates marker files and clones next to
+        // the data directory.
         for path in Set([from, to]).sorted() where access(path, W_OK | X_OK) != 0 {
             found.append(
                 "\(OwnUser.name) must be able to write in \(path). Run: install -d -o "
@@ -54,8 +56,11 @@ struct AdoptionPlace {
         return found
     }
 
-    /// Two mounts of one disk have the same device number. Linux compares the mounts before it looks for the
-    /// name, and it never renames "." anyway.
+    /// Returns whether the data directory can be moved from the directory `from` to `to` with rename(2).
+    ///
+    /// Comparing device numbers is not enough, because two mounts of the same disk have the same number. So a
+    /// rename of "." is attempted too. Linux always refuses that rename, but it compares the mounts first and
+    /// fails with EXDEV if they differ.
     private func canRename(_ from: String, _ to: String) throws(SystemError) -> Bool {
         let devices = try [old.dataDirectory, to].map { path throws(SystemError) in
             var status = stat()
@@ -65,7 +70,8 @@ struct AdoptionPlace {
         return devices[0] == devices[1] && (rename(from + "/.", to + "/.") == 0 || errno != EXDEV)
     }
 
-    /// Whether a text holds a path that leads elsewhere once the directory has moved.
+    /// Returns whether `text` contains a path that would point somewhere else after the data directory has
+    /// moved.
     func isBrokenByMove(_ text: String) -> Bool {
         if stays { return false }
         let words = text.split { " \t'\"=:,;()<>".contains($0) }
@@ -91,9 +97,10 @@ struct AdoptionPlace {
         }
     }
 
-    /// A primary's data waits beside `data_directory` until its agent has bootstrapped a cluster.
+    /// Moves the data. A standby's data goes to `data_directory`. A primary's data goes to
+    /// `<data_directory>.adopted`, where it stays until the agent has created the cluster.
     ///
-    /// - Returns: where the data is now.
+    /// - Returns: The new path of the data.
     func move(isStandby: Bool) throws -> String {
         let target = isStandby ? instance.dataDirectory : instance.adoptedDirectory
         if Files.isSame(old.dataDirectory, target) { return target }

@@ -1,18 +1,19 @@
 internal import Postgres
 
-/// What `adopt` found, and what it did. Scripts rely on the keys.
+/// The findings and actions of `matriarch adopt`. Scripts rely on the keys of its JSON form, so they must not
+/// change.
 public struct AdoptionReport: Encodable, Sendable {
-    /// A row of `pg_settings` that changes.
+    /// A Postgres parameter whose value in `pg_settings` will change because of the adoption.
     public struct Difference: Encodable, Sendable {
         public let setting: String
         public let now: String
         public let afterwards: String
     }
 
-    /// Why the directory can't be adopted, each with its remedy.
+    /// The reasons why the data directory cannot be adopted, each with its remedy.
     public var obstacles: [String] = []
     public var differences: [Difference] = []
-    /// Sentences for the operator.
+    /// Notes and warnings for the operator.
     public var lines: [String] = []
 
     private enum CodingKeys: String, CodingKey {
@@ -34,7 +35,7 @@ public struct AdoptionReport: Encodable, Sendable {
         try container.encode(lines, forKey: .lines)
     }
 
-    /// The differences as a table, and the lines.
+    /// The report as text: a table of the changed parameters, followed by the notes in `lines`.
     public var text: String {
         let rows =
             [["setting", "now", "afterwards"]]
@@ -47,7 +48,8 @@ public struct AdoptionReport: Encodable, Sendable {
         return AccessRules.text((differences.isEmpty ? [] : table + [""]) + lines)
     }
 
-    /// Runs a check. What it throws is an obstacle, and the other checks go on.
+    /// Runs `check` and returns its result. If it throws, the error is added to `obstacles` and nil is
+    /// returned, so that the remaining checks can still run.
     mutating func attempt<Value>(_ check: () throws -> Value) -> Value? {
         do { return try check() } catch {
             obstacles.append("\(error)")
@@ -56,10 +58,10 @@ public struct AdoptionReport: Encodable, Sendable {
     }
 }
 
-/// What the node's own settings say about the cluster that takes the data over.
+/// The settings from this node's Matriarch configuration that affect the adoption of a data directory.
 public struct AdoptionTerms: Sendable {
     public var lease = Duration.zero
-    /// The value of `synchronous_mode`.
+    /// The value of the setting `synchronous_mode`, such as `auto` or `quorum`.
     public var synchronousMode = ""
     public var wantsTLS = false
     public var proxyPort = 0
@@ -67,7 +69,7 @@ public struct AdoptionTerms: Sendable {
     public var mayShareMachine = false
     public var replicationRole = ""
     public var isReplicationPasswordGiven = false
-    /// Nil when the agent would make one up.
+    /// The password for the administrators' role that the operator has configured; nil if none is configured.
     public var operatorPassword: String?
 
     public init() {}

@@ -2,16 +2,18 @@ internal import Glibc
 internal import Platform
 internal import Postgres
 
-/// The Postgres that runs on a directory that is to be adopted, or that ran there last.
+/// The Postgres server that is running, or last ran, in the data directory that `matriarch adopt` takes over.
+/// This type reads that server's command line and settings, queries it, and stops it.
 struct FormerServer {
-    /// The instance with the data directory at its present path.
+    /// The Postgres instance whose data directory is the path at which the data is before the adoption.
     let old: PostgresInstance
     let postmaster: Postmaster?
-    /// A superuser's; nil when Postgres is stopped or lets none in.
+    /// A superuser session on the server; nil if Postgres is stopped or no superuser login succeeded.
     private(set) var session: Connection?
-    /// The settings on the postmaster's command line, which win over all files.
+    /// The parameters that were set on the postmaster's command line. They override all configuration files.
     private(set) var options: [(name: String, value: String)] = []
-    /// The argument of `-D`, which may be a directory that holds only the configuration.
+    /// The argument of the postmaster's `-D` option; nil if there was none. It may name a directory that
+    /// holds only the configuration files.
     private var startDirectory: String?
 
     private static let stopTimeout = Duration.seconds(600)
@@ -29,12 +31,14 @@ struct FormerServer {
         postmaster = Postmaster.find(old)
         let path = old.data("postmaster.opts")
         if Files.exists(path) { try read(try Files.readText(path)) }
-        // That was an agent's start, before the data was released.
+        // These options are ignored if a Matriarch agent made the last start, which is the case for data that
+        // was then converted with `matriarch release`.
         if options.contains(where: { $0.value.hasSuffix("/matriarch_hba.conf") }) { options = [] }
         if postmaster != nil { session = logIn(password) }
     }
 
-    /// The file has each argument in double quotes, and escapes nothing.
+    /// Parses the contents of postmaster.opts. That file has each argument in double quotes, without any
+    /// escaping.
     private mutating func read(_ text: String) throws {
         let all = text.drop { $0 != "\"" }.dropFirst().dropLast(2)
         var words = all.split(separator: "\" \"", omittingEmptySubsequences: false).map(String.init)[...]
@@ -62,15 +66,15 @@ struct FormerServer {
         }
     }
 
-    // MARK: the configuration
+    // MARK: Configuration files
 
-    /// Debian keeps the configuration apart from the data: `/etc/postgresql/15/main` for
-    /// `/var/lib/postgresql/15/main`.
+    /// The directory in which Debian would keep this server's configuration. For example, it is
+    /// `/etc/postgresql/15/main` for the data directory `/var/lib/postgresql/15/main`.
     private var debianDirectory: String {
         "/etc/postgresql/" + old.dataDirectory.split(separator: "/").suffix(2).joined(separator: "/")
     }
 
-    /// The directory of `-D`, if it holds a configuration and no data.
+    /// The directory that was given with `-D`, if it holds a postgresql.conf but no data; otherwise nil.
     private var configurationDirectory: String? {
         guard let path = startDirectory, path.hasPrefix("/"), !Files.exists(path + "/PG_VERSION") else {
             return nil
@@ -78,11 +82,12 @@ struct FormerServer {
         return Files.exists(path + "/postgresql.conf") ? path : nil
     }
 
-    /// The value of `config_file`.
+    /// Returns the path of the server's main configuration file (`config_file`).
     func settingsFile() throws -> String {
         if let path = try ask("show config_file").value { return path }
         if let named = options.last(where: { $0.name == "config_file" })?.value {
-            // The directory may have been moved or copied since.
+            // The data directory may have been moved or copied since the last start. So a file that was
+            // inside it is looked for in the directory's current location first.
             let inside = startDirectory.flatMap {
                 named.hasPrefix($0 + "/") ? named.dropFirst($0.count + 1) : nil
             }
@@ -101,10 +106,12 @@ struct FormerServer {
         return path
     }
 
-    /// Where Postgres looks for pg_hba.conf and pg_ident.conf unless a setting names them.
+    /// The directory in which Postgres looks for pg_hba.conf and pg_ident.conf unless `hba_file` or
+    /// `ident_file` is set.
     var defaultDirectory: String { configurationDirectory ?? old.dataDirectory }
 
-    /// The value that Postgres would start with, in the setting's base unit.
+    /// Returns the value of the parameter `name` that Postgres would start with, given the configuration file
+    /// `file`. The value is in the parameter's base unit.
     func configured(_ name: String, by file: String) throws -> String {
         let place = [("config_file", file), ("data_directory", old.dataDirectory)]
         let given = options.filter { $0.name == name }.map { ($0.name, $0.value) }
@@ -115,9 +122,9 @@ struct FormerServer {
         }
     }
 
-    // MARK: while it runs
+    // MARK: The running server
 
-    /// There are no rows without a session.
+    /// Runs a query in the superuser session. If there is no session, it returns no rows and does not fail.
     func ask(_ statement: String, _ values: [String?] = []) throws(PostgresError) -> Connection.Rows {
         try session?.query(statement, values, until: .after(.seconds(30))) ?? Connection.Rows()
     }
@@ -136,7 +143,7 @@ struct FormerServer {
         }
         for host in [socket, address] where !host.isEmpty {
             for user in users {
-                // Only a superuser may set these options.
+                // Only a superuser may set these session options, so the login fails for any other role.
                 var login = [
                     "host": host, "port": port, "user": user, "application_name": "matriarch adopt",
                     "gssencmode": "disable", "options": SessionOptions.superuser(on: old.version),
@@ -154,8 +161,10 @@ struct FormerServer {
         return nil
     }
 
-    /// A fast shutdown, at whose end the connected standbys have all WAL. The checkpoints leave it little to
-    /// write: the second one writes what clients changed during the first.
+    /// Stops Postgres with a fast shutdown, after which the connected standbys have all its WAL.
+    ///
+    /// Two checkpoints run first, so that the shutdown has little left to write. The second checkpoint writes
+    /// what clients changed during the first.
     func stop() throws {
         guard let postmaster, let handle = try ProcessHandle(postmaster.entry) else { return }
         for _ in 1...2 { try session?.checkpoint(timeout: .seconds(3600)) }

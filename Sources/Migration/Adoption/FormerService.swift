@@ -2,10 +2,11 @@ internal import Config
 internal import Platform
 internal import Postgres
 
-/// Finds what would start the old Postgres again: a systemd unit, or Debian's start.conf.
+/// Detects whether a systemd unit or Debian's start.conf would start the old Postgres again after `matriarch
+/// adopt` has stopped it.
 struct FormerService {
     let server: FormerServer
-    /// The directory of the old postgresql.conf.
+    /// The directory that contains the old server's postgresql.conf.
     let settingsDirectory: String
 
     func examine(into report: inout AdoptionReport) {
@@ -37,7 +38,8 @@ struct FormerService {
             .last { $0.hasSuffix(".service") }.map(String.init)
     }
 
-    /// Empty when systemd does not answer.
+    /// Returns the properties `MainPID`, `Restart` and `UnitFileState` of a systemd unit. The result is empty
+    /// if systemd does not answer.
     private static func properties(of unit: String) -> [String: String] {
         let answer = try? ChildProcess.run(
             "/bin/systemctl", ["show", "--property=MainPID,Restart,UnitFileState", "--", unit],

@@ -1,19 +1,22 @@
 internal import Platform
 internal import Postgres
 
-/// Keeps the files that adoption rewrites, for the way back and for an adoption that is run again.
+/// Saves the configuration files that `matriarch adopt` rewrites. The saved copies are used to roll back a
+/// failed adoption, and to repeat an interrupted one.
 struct OriginalFiles {
     let old: PostgresInstance
 
     private static let rewritten = ["postgresql.conf", "postgresql.auto.conf"]
     static let name = "before-matriarch"
 
-    /// Has the originals from before the first change until the last.
+    /// The directory that holds the saved originals while an adoption is in progress. It exists from before
+    /// the first change until after the last.
     private var pending: String { old.data("matriarch.adopting") }
 
     var isPending: Bool { Files.isDirectory(pending) }
 
-    /// Where a file is as it was before an interrupted adoption.
+    /// Returns the path from which the original contents of the file `path` can be read. That is the saved
+    /// copy if an adoption was interrupted, and otherwise `path` itself.
     func original(of path: String) -> String {
         let name = Self.rewritten.first {
             Files.isSame(path, old.data($0)) && Files.exists("\(pending)/\($0)")
@@ -33,7 +36,8 @@ struct OriginalFiles {
         try Files.renameDurably(staging, to: pending)
     }
 
-    /// Undoes an adoption that failed halfway.
+    /// Rolls back an adoption that failed partway: restores the original files, and removes the files that
+    /// the adoption added.
     func restore() throws {
         for name in Self.rewritten {
             let saved = "\(pending)/\(name)"
@@ -51,7 +55,9 @@ struct OriginalFiles {
         try Files.removeTree(pending)
     }
 
-    /// - Returns: the name of the directory that has them from now on.
+    /// Moves the saved originals to their permanent directory after a successful adoption.
+    ///
+    /// - Returns: The name of that directory, relative to the data directory.
     func keep() throws -> String {
         let path = Files.unusedName(old.data(Self.name))
         try Files.renameDurably(pending, to: path)

@@ -1,24 +1,27 @@
 internal import Platform
 internal import Postgres
 
-/// Works out which rows of `pg_settings` differ once an agent runs the adopted data.
+/// Predicts which Postgres parameters will have a different value in `pg_settings` once an agent runs the
+/// data that `matriarch adopt` takes over.
 struct SettingDifferences {
     private let settings: AdoptedSettings
     private let terms: AdoptionTerms
     private let isStandby: Bool
-    /// What the running server has from its files, its command line or by default.
+    /// The running server's value of each parameter, and whether that value comes from a configuration file.
+    /// It is empty if there is no session on the server.
     private var running: [String: (value: String, isFromFile: Bool)] = [:]
 
     private var instance: PostgresInstance { settings.place.instance }
     private var assigned: [String: String] { settings.assigned }
 
     private static let byAgent = "(set by the agent)"
-    /// The base units of the managed settings that have one.
+    /// The base unit of each agent-managed parameter that has a unit.
     private static let units = [
         "wal_keep_size": "MB", "max_slot_wal_keep_size": "MB", "wal_retrieve_retry_interval": "ms",
         "wal_sender_timeout": "ms", "wal_receiver_timeout": "ms", "wal_receiver_status_interval": "s",
     ]
-    /// Postgres' defaults for the dropped settings, where they are not empty.
+    /// Postgres' default values for the parameters that the adoption removes. Parameters whose default is
+    /// empty are not listed.
     private static let defaults = [
         "stats_temp_directory": "pg_stat_tmp", "recovery_target_inclusive": "on",
         "recovery_target_action": "pause",
@@ -62,15 +65,16 @@ struct SettingDifferences {
         Int(value) ?? 0 > 0 ? value + (units[name] ?? "") : value
     }
 
-    /// What the files say and the running server may not have read. Only the library that defines a name
-    /// with a dot can interpret its value.
+    /// Returns the values from the configuration files that the running server may not have loaded yet.
+    /// Parameters with a dot in their name are skipped, because only the extension that defines them can
+    /// interpret their values.
     private func edited() throws -> [String: String] {
         var values: [String: String] = [:]
         for (name, row) in running
         where !name.contains(".") && assigned[name] != row.value && (row.isFromFile || assigned[name] != nil)
         {
             let value = try settings.configured(name)
-            // Postgres works these sizes out when it starts.
+            // A buffer size of -1 or 0 is skipped, because Postgres computes the real size at startup.
             if !(name.hasSuffix("_buffers") && ["-1", "0"].contains(value)) { values[name] = value }
         }
         return values
@@ -100,7 +104,7 @@ struct SettingDifferences {
         return values
     }
 
-    /// The settings of `TLSPlan`.
+    /// The TLS parameters that the agent will set. They mirror what `TLSPlan` produces.
     private var tls: [String: String] {
         guard terms.wantsTLS else { return instance.replicationTLS?.settings ?? [:] }
         let files = TLSFiles(instance)
@@ -120,7 +124,7 @@ struct SettingDifferences {
         return !path.contains("ssl-cert-snakeoil") && Files.exists(old.absolute(path))
     }
 
-    // MARK: what they mean
+    // MARK: Notes for the operator
 
     func notes() throws -> [String] {
         var notes = try portNotes() + fileNotes()

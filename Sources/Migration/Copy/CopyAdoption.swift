@@ -2,24 +2,28 @@ internal import Glibc
 internal import Platform
 public import Postgres
 
-/// Makes a database of its own out of a copy of a member's data directory, and prepares it as `Adoption`
-/// does (docs/internals/migration.md: Copies).
+/// Turns a copy of a member's data directory into an independent database, and prepares it for a new cluster
+/// as `Adoption` does (docs/internals/migration.md: Copies).
 ///
 /// The copy may be a crash-consistent snapshot of a primary or a standby, or a restored backup. Postgres runs
-/// on it in single-user mode only, so it has no network, no archiver and no background workers. After a crash
-/// the whole is run again.
+/// on the copy only in single-user mode, so it has no network listener, archiver or background workers that
+/// could reach the original cluster. After a crash, the adoption is simply run again from the start.
 public struct CopyAdoption {
     private let instance: PostgresInstance
-    /// The same instance with the data directory at the copy's path.
+    /// A copy of `instance` whose data directory is the path of the copied data.
     private let copy: PostgresInstance
     private let doing: String
 
     private var place: AdoptionPlace { AdoptionPlace(instance: instance, old: copy) }
 
-    /// Exists from the first change to the last, and holds the notes about what is already removed.
+    /// The name of a file in the copy that exists while the adoption is in progress. It stores the notes for
+    /// the operator, so that a repeated run can still report what an earlier run removed.
     static let notesName = "matriarch.copy"
 
-    /// - Parameter directory: an absolute path on the file system of the instance's data directory.
+    /// Prepares the adoption of a copy, without changing anything yet.
+    ///
+    /// - Parameter directory: The absolute path of the copy. It must be on the same file system as the data
+    ///   directory of `instance`.
     public init(of directory: String, by instance: PostgresInstance) {
         self.instance = instance
         var copy = instance
@@ -28,15 +32,16 @@ public struct CopyAdoption {
         doing = "adopting \(directory)"
     }
 
-    /// Whether an agent has run Postgres in this directory, or in the one that it was copied from.
+    /// Returns whether `directory` is a member's data directory or a copy of one, judging by the files that
+    /// Matriarch writes there.
     public static func isCopy(_ directory: String) -> Bool {
         ["matriarch_hba.conf", notesName].contains { Files.exists("\(directory)/\($0)") }
     }
 
-    /// Changes nothing.
+    /// Checks that the copy can be adopted, without changing anything.
     ///
-    /// - Returns: what the copy says of the cluster that it came from.
-    /// - Throws: why the copy can't be adopted, and the remedy.
+    /// - Returns: The information in the copy about the cluster that it came from.
+    /// - Throws: An error that says why the copy cannot be adopted, and how to fix that.
     @discardableResult
     public func check() throws -> CopyOrigin {
         let files = CopyCheck(copy: copy, doing: doing)
@@ -53,10 +58,11 @@ public struct CopyAdoption {
         return try CopyOrigin(of: copy)
     }
 
-    /// Afterwards the data waits in `<data_directory>.adopted` for the agent's first start.
+    /// Detaches the copy from its original cluster, and moves it to `<data_directory>.adopted`, where it
+    /// stays until the agent's first start.
     ///
-    /// - Returns: what was done, in sentences for the operator.
-    /// - Throws: why the data is not ready.
+    /// - Returns: Messages for the operator that describe what was done.
+    /// - Throws: An error that says why the data could not be prepared.
     public func run() throws -> [String] {
         try check()
         let settings = CopySettings(copy: copy)
@@ -111,8 +117,9 @@ public struct CopyAdoption {
             ]
     }
 
-    /// The agent would remove the data that a clone replaced, with the tablespaces that it links to. In a
-    /// copy those may be the origin's.
+    /// Renames any old data directory that an earlier clone left behind, so that the agent does not delete
+    /// it. The agent would also delete the tablespaces that the old directory links to, and in a copy those
+    /// links may point to the original server's tablespaces.
     private func setAsideOldData() throws {
         for path in [instance.previousDirectory, instance.previousDirectory + ".unfinished"]
         where Files.exists(path) {
@@ -126,7 +133,8 @@ public struct CopyAdoption {
     }
 
     private func removeLeftovers() throws {
-        // No Postgres runs here, so a process that the lock file names is another directory's.
+        // postmaster.pid can be removed safely. No Postgres is running in this directory, so any process that
+        // the file names belongs to another data directory.
         for name in [
             PostmasterFile.name, "standby.signal", "recovery.signal", "promote", "matriarch.founding",
         ] {
@@ -134,7 +142,7 @@ public struct CopyAdoption {
         }
         try Files.removeTree(copy.data(SlotFiles.fetchedName))
         try PostgresFiles.remove("pg_replslot", in: copy.data("pg_replslot"))
-        // Postgres refuses any other mode than these two.
+        // Postgres refuses to start unless the data directory has mode 0700 or 0750.
         if try Files.mode(of: copy.dataDirectory) != 0o750 {
             try system("chmod", copy.dataDirectory) { chmod(copy.dataDirectory, 0o700) }
         }

@@ -2,7 +2,8 @@ internal import Platform
 internal import Postgres
 internal import Supervision
 
-/// Finds out whether a copy is complete, and whether it shares files with another data directory.
+/// Checks that a copy of a member's data directory is complete, and that it shares no files with another data
+/// directory.
 struct CopyCheck {
     let copy: PostgresInstance
     let doing: String
@@ -35,7 +36,8 @@ struct CopyCheck {
         }
     }
 
-    /// Refuses a copy in which Postgres runs, or through which it would write into another's files.
+    /// Throws if Postgres is running in the copy, or if starting Postgres there would write into the files of
+    /// another data directory.
     func checkApart() throws {
         let servers = try Self.servers()
         if let own = servers.first(where: { Files.isSame($0.directory, directory) }) {
@@ -51,7 +53,8 @@ struct CopyCheck {
                         + "location")
             }
         }
-        // A directory that can't be read matters only if the WAL creates a tablespace.
+        // An error in reading another server's tablespaces is deferred, because it matters only if the copy's
+        // WAL creates a tablespace.
         let used = Result { try others.flatMap(Tablespace.linked).map(\.path) }
         if case .success([]) = used { return }
         for path in try tablespacesInWAL() where try used.get().contains(where: { Files.isSame($0, path) }) {
@@ -65,7 +68,7 @@ struct CopyCheck {
 
     private func refusal(_ text: String) -> PostgresError { .refused(doing, text) }
 
-    /// The directories that may be links.
+    /// Returns the subdirectories of the data directory that may be symbolic links, as relative paths.
     private func subpaths() throws -> [String] {
         try PostgresFiles.directories
             + ["base", "pg_tblspc"].flatMap { parent in
@@ -73,7 +76,8 @@ struct CopyCheck {
             }
     }
 
-    /// The processes of Postgres on this machine that this user may look at.
+    /// Returns the PID and data directory of each Postgres process on this machine that the current user is
+    /// allowed to inspect.
     private static func servers() throws(SystemError) -> [(pid: Int32, directory: String)] {
         try Files.list("/proc").compactMap { name in
             guard let pid = Int32(name), ProcessTable.entry(pid)?.command == "postgres" else { return nil }
@@ -81,7 +85,8 @@ struct CopyCheck {
         }
     }
 
-    /// Where the copy says that it once was. The origin may be stopped, and still be there.
+    /// Returns the paths that files in the copy record as their original data directory. These paths are
+    /// checked too, because the original server may still exist on this machine although it is stopped.
     private func namedOrigins() -> [String] {
         func text(_ name: String) -> String { (try? Files.readText(copy.data(name))) ?? "" }
         let places = [
@@ -92,7 +97,9 @@ struct CopyCheck {
         return places.compactMap { $0.map(String.init) }
     }
 
-    /// Replay of CREATE TABLESPACE sets the link to the origin's path, wherever it led before.
+    /// Returns the paths in the CREATE TABLESPACE records that recovery of the copy would replay. Replaying
+    /// such a record points the tablespace's link back at the original server's path, even if the operator
+    /// has changed the link.
     private func tablespacesInWAL() throws -> [String] {
         let control = try ControlData.read(copy, directory: directory)
         guard control.state != .shutDown else { return [] }

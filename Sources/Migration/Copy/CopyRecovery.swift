@@ -1,24 +1,29 @@
 internal import Platform
 internal import Postgres
 
-/// Replays all WAL that a copy holds, ends its recovery, and disables its logical subscriptions, in
-/// single-user mode.
+/// Runs Postgres in single-user mode on a copy of a member's data directory. This replays all WAL in the
+/// copy, ends recovery, and disables the copy's logical subscriptions.
 struct CopyRecovery {
     let copy: PostgresInstance
     let doing: String
 
-    /// Without its slot's name a subscription can be dropped, and the origin keeps that slot.
+    /// The SQL that disables all subscriptions, and lists the subscriptions and prepared transactions for the
+    /// operator. It also clears each subscription's slot name, so that dropping the subscription later does
+    /// not drop the slot that the original cluster still uses.
     private static let statements = """
         update pg_catalog.pg_subscription set subenabled = false, subslotname = null
         select string_agg(format('%I', subname), ', ') as subscriptions from pg_catalog.pg_subscription
         select string_agg(format('%L', gid), ', ') as prepared from pg_catalog.pg_prepared_xacts
         """
 
-    /// - Returns: sentences for the operator.
+    /// Recovers the copy and shuts it down cleanly.
+    ///
+    /// - Returns: Messages for the operator about disabled subscriptions and pending prepared transactions.
     func run() throws -> [String] {
         let control = try ControlData.read(copy)
         _ = try WALDirectory(copy.dataDirectory).sanitize(for: control, limit: nil)
-        // Crash recovery would not follow a standby's WAL into a newer timeline.
+        // A copy of a standby needs archive recovery, because crash recovery would not follow its WAL onto a
+        // newer timeline.
         if control.wasRecovering { try Files.replaceDurably(copy.data("recovery.signal"), []) }
         let (isSuccess, output, error) = try PrivateServer.runAlone(copy, Self.statements, settings(control))
         guard isSuccess, try ControlData.read(copy).state == .shutDown else {
@@ -35,7 +40,8 @@ struct CopyRecovery {
         let prepared = control.required["max_prepared_transactions"] ?? 0
         return PrivateServer.noRecoveryTarget + [
             ("data_directory", copy.dataDirectory), ("recovery_target_timeline", "latest"),
-            // Archive recovery demands a command, and reads pg_wal when that fails.
+            // Archive recovery requires a `restore_command`. When that command fails, as `false` always does,
+            // Postgres reads the WAL from pg_wal.
             ("restore_command", "false"), ("recovery_min_apply_delay", "0"), ("archive_mode", "off"),
             ("hot_standby", "off"), ("max_prepared_transactions", String(prepared)), ("fsync", "on"),
             ("session_preload_libraries", ""), ("statement_timeout", "0"), ("exit_on_error", "on"),

@@ -3,13 +3,15 @@ internal import Platform
 package import Postgres
 package import Supervision
 
-/// Takes out of a copy's configuration all that leads to its origin, and keeps the rest.
+/// Edits the configuration files in a copy of a member's data directory. It removes every setting that refers
+/// to the original cluster, and keeps all others.
 package struct CopySettings {
     let copy: PostgresInstance
 
     package init(copy: PostgresInstance) { self.copy = copy }
 
-    /// With these Postgres would use the origin's archive, primary or slots, or would not replay all WAL.
+    /// The parameters that are removed from the copy. With them, Postgres would use the original cluster's
+    /// archive, primary or replication slots, or would not replay all WAL.
     private static let originKeys: Set<String> = [
         "archive_mode", "archive_command", "archive_library", "archive_cleanup_command", "restore_command",
         "recovery_end_command", "primary_conninfo", "primary_slot_name", "synchronized_standby_slots",
@@ -27,7 +29,8 @@ package struct CopySettings {
     private var automatic: String { copy.data("postgresql.auto.conf") }
     private var shared: String { copy.data(ClusterSettingsFile.name) }
 
-    /// What `detach` will do. No value is named, because values may hold passwords.
+    /// Returns messages for the operator that describe what `detach` will do. They name parameters but never
+    /// their values, which may contain passwords.
     func notes() throws -> [String] {
         var notes: [String] = []
         let kept = try keys(in: shared).filter { !Self.originKeys.contains($0) }
@@ -48,7 +51,9 @@ package struct CopySettings {
         return notes
     }
 
-    /// Files are replaced and never written through a link, which may lead to the origin's.
+    /// Removes the settings that refer to the original cluster, saves its access rules for the new cluster,
+    /// and deletes the agent's files. Each file is replaced instead of being written in place, because it may
+    /// be a symbolic link to a file of the original server.
     func detach() throws {
         if let rules = try rules() {
             for (file, lines) in zip(
@@ -57,7 +62,8 @@ package struct CopySettings {
                 let plain = lines.map { $0.replacing(#/  # line \d+$/#, with: "") }
                 try Files.replaceDurably(file, Array(AccessRules.text(plain).utf8))
             }
-            // Scripts for release 0.3 give these to `access set`.
+            // These two files are written for scripts that were made for release 0.3, and pass them to
+            // `matriarch access set`.
             for (name, lines) in [("origin_hba.conf", rules), ("origin_ident.conf", try maps())] {
                 try Files.replaceDurably(copy.data(name), Array(AccessRules.text(lines).utf8))
             }
@@ -73,7 +79,8 @@ package struct CopySettings {
         for name in Self.agentFiles { try Files.removeDurably(copy.data(name)) }
     }
 
-    /// Puts newer rules in the place of those that the copy was taken with.
+    /// Replaces the access rules (pg_hba.conf and pg_ident.conf) that the copy was taken with by the newer
+    /// rules in `access`.
     package func replaceRules(by access: AccessPolicy?) throws {
         let rules = access.map { AccessRules.text([AccessRules.rulesHeading]) + $0.rules }
         try Files.replaceDurably(AccessRules.hbaFile(copy), Array((rules ?? "").utf8))
@@ -84,12 +91,14 @@ package struct CopySettings {
         try Files.replaceDurably(main, try Self.text(of: [main], without: AdoptedSettings.pathKeys))
     }
 
-    /// Lines that set one of the keys become comments.
+    /// Returns the concatenated contents of `files`, in which every line that sets one of `keys` is commented
+    /// out.
     private static func text(of files: [String], without keys: Set<String>) throws -> [UInt8] {
         SettingLine.text(of: try files.flatMap { try SettingLine.all(in: $0) }.commentingOut(keys))
     }
 
-    /// These lines come last, so they also win over the files that postgresql.conf includes.
+    /// The lines that keep the copy from archiving into the original cluster's archive. They are appended to
+    /// the end of postgresql.conf, so that they also override any included file.
     private var ending: String {
         let empty =
             ["archive_cleanup_command", "recovery_end_command"]
@@ -106,7 +115,8 @@ package struct CopySettings {
         return try Files.readText(path, limit: 16 << 20).split(whereSeparator: \.isNewline).map(String.init)
     }
 
-    /// The keys that a file sets, but for those that say that nothing is archived.
+    /// Returns the names of the parameters that the file at `path` sets. It leaves out `archive_mode`, and
+    /// any of `originKeys` that is set to an empty value or to a command that does nothing.
     private func keys(in path: String) throws(SystemError) -> [String] {
         try lines(of: path).compactMap { line in
             let words = line.split { " \t=".contains($0) }
@@ -118,7 +128,8 @@ package struct CopySettings {
         }
     }
 
-    /// The operator's part of the agent's pg_hba; nil where the origin had no rules.
+    /// Returns the operator's rules from the pg_hba file that the agent generated, without the agent's own
+    /// lines. Returns nil if the original cluster had no rules of the operator.
     private func rules() throws(SystemError) -> [String]? {
         let all = try lines(of: AccessRules.hbaFile(copy))
         return all.firstIndex(of: AccessRules.rulesHeading).map { Array(all[($0 + 1)...]) }

@@ -2,8 +2,9 @@ internal import Glibc
 internal import Platform
 internal import Postgres
 
-/// Gives a cleanly stopped data directory a new system identifier, as pg_createsubscriber does. Postgres,
-/// pgBackRest and the agents then refuse to mix its WAL with the origin's.
+/// Gives a cleanly shut down data directory a new system identifier, as pg_createsubscriber does. Postgres,
+/// pgBackRest and the agents then refuse to mix this directory's WAL with that of the cluster from which it
+/// was copied.
 struct SystemIdentifier {
     private let instance: PostgresInstance
 
@@ -12,10 +13,11 @@ struct SystemIdentifier {
     private var controlFile: String { instance.data("global/pg_control") }
     private var marker: String { instance.data("matriarch.renaming") }
 
-    /// Whether the control file and the WAL may disagree, so that Postgres can't start before `replace`.
+    /// Whether an earlier call of `replace` was interrupted. The control file and the WAL may then have
+    /// different identifiers, so Postgres cannot start until `replace` has run again.
     var isBeingReplaced: Bool { Files.exists(marker) }
 
-    /// - Returns: the new identifier.
+    /// Writes a new system identifier into the control file, resets the WAL, and returns the new identifier.
     func replace() throws -> UInt64 {
         let identifier = Self.fresh()
         guard let bytes = Self.control(try Files.readAll(controlFile, limit: 1 << 16), with: identifier)
@@ -25,24 +27,28 @@ struct SystemIdentifier {
         }
         try Files.replaceDurably(marker, [])
         try Files.replaceDurably(controlFile, bytes, mode: try Files.mode(of: controlFile))
-        // Each segment names the identifier too. After a clean stop none of them is needed.
+        // Every WAL segment contains the old identifier too, so the WAL is reset. After a clean shutdown, no
+        // segment is needed for recovery.
         _ = try instance.run("pg_resetwal", ["-D", instance.dataDirectory], timeout: .seconds(3600))
         try Files.syncDirectory(instance.data("pg_wal"))
         try Files.removeDurably(marker)
         return identifier
     }
 
-    /// Seconds, microseconds and process ID, as initdb composes it (xlog.c: BootStrapXLOG).
+    /// Generates a system identifier from the current seconds, microseconds and process ID, as initdb does
+    /// (xlog.c: BootStrapXLOG).
     private static func fresh() -> UInt64 {
         var now = timeval()
         gettimeofday(&now, nil)
         return UInt64(now.tv_sec) << 32 | UInt64(now.tv_usec) << 12 | UInt64(getpid() & 0xFFF)
     }
 
-    /// In every version the identifier is the first field, and the last is the CRC of all before it
-    /// (pg_control.h). Only the length differs, so the CRC is searched for.
+    /// Returns the contents of the control file `old` with the new identifier and a matching CRC. Returns nil
+    /// if `old` has no valid CRC.
     ///
-    /// - Returns: nil when no CRC fits.
+    /// In every Postgres version, the identifier is the first field, and the last field is the CRC of
+    /// everything before it (pg_control.h). The length differs between versions, so the CRC's offset is found
+    /// by searching.
     private static func control(_ old: [UInt8], with identifier: UInt64) -> [UInt8]? {
         func checksum(_ bytes: ArraySlice<UInt8>) -> [UInt8] {
             withUnsafeBytes(of: CRC32C.checksum(bytes), Array.init)

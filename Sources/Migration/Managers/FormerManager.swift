@@ -1,21 +1,24 @@
 internal import Platform
 internal import Postgres
 
-/// What Patroni or repmgr has to do with a data directory that is adopted.
+/// Detects whether Patroni or repmgr manages the data directory that `matriarch adopt` takes over. It
+/// prevents two HA managers from running at once, and cleans up what the previous manager leaves behind.
 struct FormerManager {
-    /// The instance with the data directory at its present path.
+    /// The Postgres instance whose data directory is the path at which the data is before the adoption.
     let old: PostgresInstance
-    /// Who was connected when this value was made; nil if Postgres was stopped or refused the login.
+    /// The managers and standbys that were connected to Postgres when this value was created; nil if Postgres
+    /// was stopped or refused the login.
     private let sessions: ManagerSessions?
     private let loadsRepmgr: Bool
-    /// Those that have left traces in the directory.
+    /// The HA managers that have left files, settings or replication slots in the data directory.
     private let managers: [Manager]
     private let patroni: PatroniState?
 
-    /// Make it while Postgres still runs, and keep it for `tidy`: only sessions tell the slot of a Patroni
-    /// member from that of a user for certain.
+    /// Inspects the data directory and the server's sessions. Create this value while Postgres is still
+    /// running, and keep it for `tidy`. Only the sessions show for certain whether a replication slot belongs
+    /// to a Patroni member or to a user.
     ///
-    /// - Parameter assigned: what the old settings files say.
+    /// - Parameter assigned: The parameter values from the old server's configuration.
     init(old: PostgresInstance, session: Connection?, assigned: [String: String]) throws {
         self.old = old
         sessions = try session.map(ManagerSessions.init)
@@ -27,9 +30,8 @@ struct FormerManager {
         managers = (patroni == nil ? [] : [.patroni]) + (hasRepmgr ? [.repmgr] : [])
     }
 
-    /// Changes nothing, and works whether Postgres runs or not.
-    ///
-    /// - Returns: why the directory can't be adopted now, each with its remedy.
+    /// Returns the reasons why a running HA manager prevents the adoption, each with its remedy. The call
+    /// changes nothing, and works whether or not Postgres is running.
     func obstacles() throws -> [String] {
         let processes = try ManagerProcess.all(managing: old.dataDirectory, suspected: managers)
         if !processes.isEmpty { return processes.map(\.obstacle) }
@@ -38,7 +40,8 @@ struct FormerManager {
                 "\(manager.daemon) is still connected to this Postgres from \(client): \(manager.remedy)"
             }
         }
-        // A Patroni that is not paused stops its Postgres when it ends, so a standby that runs has one.
+        // A standby needs no further check. A Patroni that is not paused stops its Postgres when it exits, so
+        // if the standby is running, its Patroni would have been found above.
         guard let patroni, !patroni.isPaused, !isStandby, Postmaster.find(old) != nil,
             sessions?.hasStandbys != false
         else { return [] }
@@ -50,12 +53,15 @@ struct FormerManager {
         ]
     }
 
-    /// Changes nothing, and works whether Postgres runs or not.
-    ///
-    /// - Returns: what `tidy` will do, and warnings, in sentences for the operator.
+    /// Returns messages for the operator: what `tidy` will do, and any warnings. The call changes nothing,
+    /// and works whether or not Postgres is running.
     func leftovers() throws -> [String] { managers.isEmpty ? [] : try plans() + warnings() }
 
-    /// Postgres is stopped, and all its settings are in the data directory's postgresql.conf and auto.conf.
+    /// Removes the previous manager's settings. On a standby it also drops that manager's replication slots,
+    /// and on a primary it marks them for the agent to drop later.
+    ///
+    /// Postgres must be stopped, and all its settings must already be in the data directory's postgresql.conf
+    /// and postgresql.auto.conf.
     func tidy() throws {
         if managers.isEmpty { return }
         let slots = try slots()
@@ -67,8 +73,9 @@ struct FormerManager {
         try ManagerSettings.tidy(old)
     }
 
-    /// Moves Patroni's files to the originals of the adoption. That comes last: until the adoption is
-    /// complete, the old postgresql.conf may be read again, and it includes one of them.
+    /// Moves Patroni's files into the directory in which the adoption saved the original configuration. This
+    /// must happen after the adoption's other changes. Until then, a repeated run may read the old
+    /// postgresql.conf again, which includes one of these files.
     static func setFilesAside(in old: PostgresInstance) throws {
         let first = old.data(OriginalFiles.name)
         guard Files.isDirectory(first), let patroni = try PatroniState(old) else { return }
@@ -79,16 +86,20 @@ struct FormerManager {
 
     private var isStandby: Bool { Files.exists(old.standbySignal) }
 
-    // MARK: slots
+    // MARK: Replication slots
 
+    /// The names of the data directory's replication slots, grouped by what the previous HA manager used them
+    /// for.
     private struct Slots {
-        /// The physical slots of the manager's standbys.
+        /// The physical slots that the HA manager created, or may have created, for its standbys.
         var members: [String] = []
-        /// Those of `members` that can't be a user's, with the names of their standbys.
+        /// The slots in `members` that certainly belong to the HA manager and not to a user. Each maps to the
+        /// name of its standby.
         var certain: [String: String] = [:]
-        /// On a standby, Patroni's copies of logical slots.
+        /// The copies of the primary's logical slots that Patroni keeps on a standby. The list is empty on a
+        /// primary.
         var copies: [String] = []
-        /// Patroni's permanent slots.
+        /// The permanent slots that are declared in Patroni's configuration.
         var permanent: [String] = []
     }
 
@@ -117,7 +128,7 @@ struct FormerManager {
         return found
     }
 
-    // MARK: sentences
+    // MARK: Messages for the operator
 
     private func plans() throws -> [String] {
         let slots = try slots()

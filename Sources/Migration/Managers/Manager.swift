@@ -1,21 +1,22 @@
 internal import Platform
 
-/// Other software that starts and promotes Postgres.
+/// Another high-availability manager for Postgres, from which `matriarch adopt` can take over.
 enum Manager: CaseIterable {
     case patroni, repmgr
 
-    /// The name of its program that keeps running.
+    /// The name of the manager's daemon executable.
     var program: String { self == .patroni ? "patroni" : "repmgrd" }
-    /// That program in a sentence.
+    /// The name of the manager's daemon as it is written in messages.
     var daemon: String { self == .patroni ? "Patroni" : program }
 
-    /// How to end it and leave Postgres running. A Patroni that is not paused stops Postgres when it ends.
+    /// The instructions for stopping the manager while leaving Postgres running. The manager must be paused
+    /// first, because a Patroni that is not paused stops Postgres when it exits.
     var remedy: String {
         let pause = self == .patroni ? "patronictl pause --wait" : "repmgr service pause"
         return "run `\(pause)`, and stop \(daemon) on all machines"
     }
 
-    /// Its services that start at boot.
+    /// Returns the names of this manager's systemd services that are enabled to start at boot.
     func enabledUnits(in etc: String = "/etc") throws -> [String] {
         let system = etc + "/systemd/system"
         var units: Set<String> = []
@@ -23,7 +24,8 @@ enum Manager: CaseIterable {
             let wanted = (try? Files.list("\(system)/\(name)")) ?? []
             units.formUnion(wanted.filter { $0.hasPrefix("\(self)") && $0.hasSuffix(".service") })
         }
-        // Debian starts repmgrd by an init script, which has a switch of its own.
+        // Debian starts repmgrd from an init script, which is enabled by `REPMGRD_ENABLED` in
+        // /etc/default/repmgrd.
         if self == .repmgr, let text = try? Files.readText(etc + "/default/repmgrd"),
             text.contains(#/(?m)^\s*REPMGRD_ENABLED=["']?[Yy]/#),
             ((try? Files.list(etc + "/rc3.d")) ?? []).contains(where: {

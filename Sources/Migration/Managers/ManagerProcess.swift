@@ -1,6 +1,7 @@
 internal import Platform
 
-/// A running Patroni or repmgrd on this machine, and the data directory that its configuration names.
+/// A Patroni or repmgrd process that is running on this machine. Its configuration is read to find out which
+/// data directory it manages.
 struct ManagerProcess {
     let manager: Manager
     let pid: Int32
@@ -8,8 +9,11 @@ struct ManagerProcess {
 
     private static let mostBytes = 1 << 20
 
-    /// - Parameter suspected: a process of these counts also when its data directory can't be found out, if
-    ///   it runs as the owner of this one and in no other container.
+    /// Returns the Patroni and repmgrd processes that manage the data directory `directory`.
+    ///
+    /// - Parameter suspected: The managers that have left traces in `directory`. A process of such a manager
+    ///   is also returned if its data directory cannot be determined, provided that it runs as the owner of
+    ///   `directory` and not in another container.
     static func all(managing directory: String, suspected: [Manager]) throws -> [ManagerProcess] {
         let owner = try Files.owner(of: directory).uid
         let found = try Files.list("/proc").compactMap { Int32($0) }.sorted().compactMap(ManagerProcess.init)
@@ -20,7 +24,7 @@ struct ManagerProcess {
             }
             return Files.isSame(process.reachable(named), directory)
         }
-        // Patroni forks for some of its work.
+        // Patroni forks child processes for some of its work, so only the parent is reported.
         return managing.filter { process in
             !managing.contains { $0.pid == ProcessTable.entry(process.pid)?.parent }
         }
@@ -29,7 +33,8 @@ struct ManagerProcess {
     private init?(pid: Int32) {
         guard var words = ProcessTable.arguments(pid)?[...] else { return nil }
         func name(_ path: String?) -> Substring { path?.split(separator: "/").last ?? "" }
-        // The interpreter's options come before the script, or before the module of `-m`.
+        // For a Python process, the interpreter's options are skipped to get to the name of the script, or of
+        // the module after `-m`.
         if name(words.first).hasPrefix("python") { words = words.dropFirst().drop { $0.hasPrefix("-") } }
         let program = name(words.first)
         guard
@@ -55,13 +60,15 @@ struct ManagerProcess {
         return Files.size(of: theirs) != nil && !Files.isSame(theirs, "/proc/self/ns/net")
     }
 
-    /// Nil when the configuration can't be read, or has no plain path.
+    /// The data directory that the process's configuration names; nil if the configuration cannot be read or
+    /// has no usable path.
     private var dataDirectory: String? {
         let named = manager == .patroni ? patroniDirectory : repmgrDirectory
         return named.flatMap { Files.exists(reachable($0)) || $0.hasPrefix("/") ? $0 : nil }
     }
 
-    /// The environment wins over the files, and a later file of a directory over an earlier one.
+    /// The data directory in Patroni's configuration. As in Patroni, the environment overrides the files, and
+    /// a later file in a configuration directory overrides an earlier one.
     private var patroniDirectory: String? {
         if let named = variable("PATRONI_POSTGRESQL_DATA_DIR") { return named }
         var texts = [variable("PATRONI_CONFIGURATION")]
@@ -70,7 +77,8 @@ struct ManagerProcess {
             texts = (names?.sorted().map { "\(path)/\($0)" } ?? [path]).map(Self.text)
         }
         let setting = #/(?m)^[^#\n]*?\bdata_dir["']?[ \t]*:[ \t]*(?:"([^"\\\n]*)"|'([^'\n]*)'|([^\n,}]*))/#
-        // Patroni's own Raft has a `data_dir` too, which holds no database.
+        // Patroni's built-in Raft has a `data_dir` setting too. A directory that contains PG_VERSION is
+        // therefore preferred.
         let named = texts.compactMap { $0 }.flatMap { $0.matches(of: setting) }.map { match in
             String(match.1 ?? match.2 ?? (match.3 ?? "").replacing(/\s+(#.*)?$/, with: ""))
         }
@@ -89,7 +97,8 @@ struct ManagerProcess {
         return text?.matches(of: setting).last.map { String($0.1 ?? $0.2 ?? "") }
     }
 
-    /// A path of that process as one of ours. It may have another root and another working directory.
+    /// Translates a path as the manager's process sees it into a path that this process can open. The manager
+    /// may have a different root directory and working directory.
     private func reachable(_ path: String) -> String {
         guard path.hasPrefix("/") else { return "/proc/\(pid)/cwd/\(path)" }
         return Files.isDirectory("/proc/\(pid)/root") ? "/proc/\(pid)/root\(path)" : path

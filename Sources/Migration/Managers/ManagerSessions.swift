@@ -1,16 +1,20 @@
 internal import Platform
 internal import Postgres
 
-/// What the sessions of a Postgres that is not adopted yet tell of its manager.
+/// The sessions that Patroni, repmgr and standbys have on a Postgres server that is about to be adopted. They
+/// show whether another HA manager is still active.
 struct ManagerSessions {
-    /// Each manager that is connected, and from where. The repmgrd of every standby is connected to the
-    /// primary.
+    /// Each HA manager that is connected, with its client address. On a primary this includes the repmgrd of
+    /// every standby, because each of them connects to the primary.
     let managers: [(manager: Manager, client: String)]
-    /// The application name of the reader of each slot that is in use.
+    /// Maps the name of each replication slot that is in use to the `application_name` of the client that
+    /// streams from it.
     let readers: [String: String]
     let hasStandbys: Bool
 
-    /// - Parameter session: a superuser's.
+    /// Queries the server's sessions.
+    ///
+    /// - Parameter session: A connection as a superuser.
     init(_ session: Connection) throws {
         let deadline = Deadline.after(.seconds(30))
         let clients = """

@@ -2,26 +2,31 @@ internal import FoundationEssentials
 internal import Platform
 internal import Postgres
 
-/// Patroni's copy of its cluster's dynamic configuration, which it writes into the data directory after each
-/// round that changed it.
+/// The contents of patroni.dynamic.json, Patroni's local copy of its cluster's dynamic configuration. Patroni
+/// writes this file into the data directory after each HA loop in which the configuration changed.
 struct PatroniState {
     static let fileName = "patroni.dynamic.json"
 
     let isPaused: Bool
     let permanentSlots: Set<String>
-    /// The postgresql.conf that Patroni renamed, the copies that it makes of settings files, and this file
-    /// last.
+    /// The names of Patroni's files in the data directory: the original postgresql.conf that Patroni renamed,
+    /// its backup copies of configuration files, and finally patroni.dynamic.json.
     let files: [String]
     private let usesSlots: Bool
     private let ignoredSlots: [Configuration.Pattern]
 
+    /// The fields of patroni.dynamic.json that the adoption needs.
     private struct Configuration: Decodable {
+        /// One entry of Patroni's `ignore_slots`, which describes replication slots that Patroni leaves
+        /// alone.
         struct Pattern: Decodable { var name, type, database, plugin: String? }
+        /// The `postgresql` section of the configuration.
         struct Server: Decodable {
             var usesSlots: Flag?
 
             enum CodingKeys: String, CodingKey { case usesSlots = "use_slots" }
         }
+        /// A JSON value of any type, whose contents are ignored.
         struct Anything: Decodable {
             init(from decoder: any Decoder) {}
         }
@@ -37,7 +42,8 @@ struct PatroniState {
         }
     }
 
-    /// Patroni takes the words of Postgres for a boolean too.
+    /// A Boolean in Patroni's configuration. Besides JSON's true and false, Patroni accepts Postgres'
+    /// spellings, such as "on", "yes" and 1.
     private struct Flag: Decodable {
         let isOn: Bool
 
@@ -50,7 +56,7 @@ struct PatroniState {
         }
     }
 
-    /// - Returns: nil when there is no such file.
+    /// Reads patroni.dynamic.json from the data directory of `old`. Returns nil if the file does not exist.
     init?(_ old: PostgresInstance) throws {
         let path = old.data(Self.fileName)
         guard Files.exists(path) else { return nil }
@@ -70,7 +76,9 @@ struct PatroniState {
         files = others.filter { Files.exists(old.data($0)) } + [Self.fileName]
     }
 
-    /// Unless it is paused, Patroni drops every unused slot that is not a member's, permanent or ignored.
+    /// Returns whether `slot` may be one that Patroni created for a member. This is decided by elimination:
+    /// unless it is paused, Patroni drops every unused slot that is not a member's slot, a permanent slot or
+    /// an ignored slot.
     func mayBeOfMember(_ slot: SlotState) -> Bool {
         let isIgnored = ignoredSlots.contains { pattern in
             (pattern.name ?? slot.name) == slot.name && pattern.type != "logical" && pattern.database == nil
@@ -79,7 +87,8 @@ struct PatroniState {
         return usesSlots && !slot.isLogical && !isIgnored && !slot.name.hasPrefix("matriarch_")
     }
 
-    /// The slot that Patroni keeps for a member, which streams under its own name.
+    /// Returns the name of the replication slot that Patroni creates for the member `name`. A Patroni member
+    /// uses its own name as its `application_name` when it streams.
     static func slotName(ofMember name: String) -> String {
         let parts = name.lowercased().unicodeScalars.map { scalar -> String in
             if "-.".unicodeScalars.contains(scalar) { return "_" }

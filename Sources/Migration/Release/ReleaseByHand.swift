@@ -4,7 +4,9 @@ internal import Platform
 internal import Postgres
 public import Supervision
 
-/// Judges the release of one member whose cluster has not agreed to it. Only a primary can do harm.
+/// Checks whether it is safe to release one member, that is, to convert it to a plain Postgres, although its
+/// cluster has not committed a `matriarch release`. A standby is harmless, but a primary might start as a
+/// second primary.
 public struct ReleaseByHand {
     private let member: ReleasedMember
     private let state: DurableState
@@ -16,8 +18,10 @@ public struct ReleaseByHand {
         (self.member, self.state) = (member, state)
     }
 
-    /// - Returns: warnings for the operator, who must agree to them.
-    /// - Throws: when there might be two primaries afterwards, or the data is incomplete.
+    /// Runs the checks.
+    ///
+    /// - Returns: Warnings that the operator must confirm before the release continues.
+    /// - Throws: An error if there might be two primaries afterwards, or if the member's data is incomplete.
     public func check() throws -> [String] {
         guard state.data.state != .cloning, state.data.state != .rewinding else {
             throw PostgresError.refused(
@@ -31,7 +35,8 @@ public struct ReleaseByHand {
                     + "cluster as a whole is not being released"
             ]
         }
-        // The others may have committed what this member only accepted.
+        // Both the committed and the newest accepted version of the cluster's state must name this member as
+        // the primary. The other members may have committed a version that this member has only accepted.
         for document in [member.document, newest] where document.primaryMember?.name != member.name {
             throw PostgresError.refused(
                 Self.doing,
@@ -64,7 +69,8 @@ public struct ReleaseByHand {
     private var newest: ClusterDocument { state.hard.accepted?.document ?? member.document }
 
     private var signOfSuccessor: String? {
-        // A switchover takes its first step when it is committed.
+        // A switchover starts only once it is committed, so it counts only if the committed state contains it
+        // and the newest accepted state still does.
         if let target = member.document.switchover?.target, newest.switchover != nil {
             return "a switchover to \(target) had begun when the agent stopped"
         }
@@ -73,8 +79,12 @@ public struct ReleaseByHand {
             ? "another member may have been elected since this node was the primary" : nil
     }
 
-    /// - Returns: false when nothing answers there.
-    /// - Throws: when an agent answers, or something that may be a primary.
+    /// Probes another member over the network.
+    ///
+    /// - Returns: True if the member is a standby that has not followed a later primary. False if no Postgres
+    ///   answers on it, or if it holds no data.
+    /// - Throws: An error if the member's agent is still running, or if its Postgres may be a primary or
+    ///   follow a later one.
     private func isProvenStandby(_ other: Member) throws -> Bool {
         if Self.answers(other.address, other.peerPort) {
             throw PostgresError.refused(
@@ -102,7 +112,8 @@ public struct ReleaseByHand {
         return !ports.isEmpty
     }
 
-    /// Nil for a standby that has not followed a later primary.
+    /// Connects to Postgres on the given member and port. Returns nil if the server is a standby that has not
+    /// followed a later primary. Otherwise returns the reason to doubt that.
     private func doubt(about other: Member, _ port: Int) -> String? {
         let credentials = member.document.credentials
         let parameters = [

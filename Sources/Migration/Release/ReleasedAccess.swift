@@ -2,11 +2,14 @@ internal import Platform
 internal import Postgres
 internal import Supervision
 
-/// The pg_hba.conf and pg_ident.conf of a released member. Without a proxy Postgres sees the clients' own
-/// addresses, so the rules need no aliases, and an address tells a member from a client.
+/// Generates the pg_hba.conf and pg_ident.conf for a member that `matriarch release` converts to a plain
+/// Postgres.
+///
+/// Without Matriarch's proxy, Postgres sees each client's real address. The rules therefore need no alias
+/// addresses for proxied clients, and can recognize other members by their address.
 struct ReleasedAccess {
     let member: ReleasedMember
-    /// Replication must use TLS.
+    /// Whether replication connections must use TLS.
     let isEncrypted: Bool
 
     private static let map = "local_superuser"
@@ -14,7 +17,8 @@ struct ReleasedAccess {
     private var credentials: Credentials { member.document.credentials }
     private var policy: AccessPolicy? { member.document.security?.access }
 
-    /// The superuser that needs no password whatever the rules say.
+    /// The superuser role that can always log in over the Unix socket without a password, whatever the
+    /// operator's rules say.
     var localRole: String { policy == nil ? credentials.operatorRole : credentials.adminRole }
 
     var hba: String {
@@ -37,7 +41,8 @@ struct ReleasedAccess {
             + ["host  all,replication  \(replication)  all  reject", "", "# People and applications."]
         let superuser = peerLine(credentials.operatorRole)
         guard let policy else { return AccessRules.text(own + [superuser]) + AccessPolicy.defaultRules() }
-        // The empty line ends a last rule that has a backslash at its end.
+        // The blank line is needed if the operator's last rule ends with a backslash, which would otherwise
+        // continue onto the next line.
         return AccessRules.text(
             own + [policy.rules, "", "# Peer login for this superuser, if no rule above matches.", superuser])
     }

@@ -2,16 +2,18 @@ internal import Platform
 public import Postgres
 internal import Supervision
 
-/// Makes a member's data directory plain (docs/internals/migration.md: Releasing the data).
+/// Converts a member's data directory into one that runs as a plain Postgres without Matriarch, for
+/// `matriarch release` (docs/internals/migration.md: Releasing the data).
 ///
-/// All new files are written aside before the first old one changes, so a run after a crash at any step has
-/// the same result.
+/// All new files are written to a staging directory before the first existing file is changed. A run that is
+/// repeated after a crash at any step therefore has the same result.
 public struct ReleasedData {
     private let member: ReleasedMember
 
     private var instance: PostgresInstance { member.instance }
 
-    /// This file has the notes for the operator. It comes last, and so says that the directory is plain.
+    /// The name of the file with the notes for the operator. The file is put into the data directory last, so
+    /// its presence shows that the release is complete.
     private static let noteName = "RELEASED"
     private static let agentFiles = [
         ManagedSettings.fileName, ClusterSettingsFile.name, ClusterSettingsFile.provenName,
@@ -22,20 +24,20 @@ public struct ReleasedData {
 
     public init(_ member: ReleasedMember) { self.member = member }
 
-    /// A name for the directory that keeps the previous files. A repeated run must use the same.
+    /// An unused path for the directory in which the previous configuration files are saved. A run that is
+    /// repeated after a crash must be given the same path as the first run.
     public var unusedKeepingPlace: String { Files.unusedName(instance.data("before-release")) }
 
-    /// Changes nothing.
-    ///
-    /// - Returns: what the operator will be told.
+    /// Returns the notes that the release would show to the operator, without changing anything.
     public func preview() throws -> [String] {
         try DataDirectory.checkForStart(instance)
         return try ReleasedFiles(member).notes
     }
 
-    /// Postgres must be stopped, unless an earlier run got to its end.
+    /// Converts the data directory, and saves the previous configuration files in `kept`. Postgres must be
+    /// stopped, unless an earlier run has already completed.
     ///
-    /// - Returns: what the operator must know.
+    /// - Returns: The notes for the operator.
     public func run(keepingIn kept: String) throws -> [String] {
         if instance.hasReleaseNote, Files.exists(kept) { return try instance.releaseNotes() }
         if let running = Postmaster.find(instance) {
@@ -57,7 +59,8 @@ public struct ReleasedData {
         return try instance.releaseNotes()
     }
 
-    /// Copies the previous files to `kept`, and writes the new ones into a directory there.
+    /// Copies the previous configuration files to the directory `kept`, and writes the new files into its
+    /// subdirectory `new`.
     private func prepare(_ kept: String) throws {
         try DataDirectory.checkForStart(instance)
         let files = try ReleasedFiles(member)
@@ -77,7 +80,8 @@ public struct ReleasedData {
         try Files.renameDurably(unfinished, to: kept)
     }
 
-    /// Settings and rules keep their mode and their links. Files with a key or a password get mode 0600.
+    /// Installs a staged file at `path`. An existing `.conf` file keeps its mode, and stays a symbolic link
+    /// if it is one. Other files, such as those with a key or a password, get mode 0600.
     private func install(_ staged: String, as path: String) throws {
         let bytes = try Files.readAll(staged, limit: 32 << 20)
         if path.hasSuffix(".conf"), Files.size(of: path) != nil {
@@ -102,7 +106,8 @@ public struct ReleasedData {
         try SlotFiles(instance: instance).discardFetched()
         try ClosedStandby(instance: instance).forget()
         try ReplayPause(instance: instance).forget()
-        // The agent's keys and passwords in the runtime directory.
+        // The remaining calls remove the agent's files from the runtime directory, including its keys and
+        // passwords.
         try Files.removeTree(TLSFiles(instance).directory)
         for rank in RepositoryRank.allCases { try PgBackRest(instance, stanza: "", rank: rank).forget() }
         let classes = [ClientClasses.file(instance), LoopbackClasses.file(instance)]
@@ -114,25 +119,28 @@ public struct ReleasedData {
 }
 
 extension PostgresInstance {
-    /// Whether a release has made the data directory plain.
+    /// Whether `matriarch release` has finished converting the data directory to a plain Postgres.
     public var hasReleaseNote: Bool { Files.exists(ReleasedData.note(in: dataDirectory)) }
 
-    /// What the operator must know after a release; empty before one.
+    /// Returns the notes for the operator that a completed release left in the data directory. The list is
+    /// empty if the data has not been released.
     public func releaseNotes() throws -> [String] {
         guard hasReleaseNote else { return [] }
         return try Files.readText(ReleasedData.note(in: dataDirectory)).split(separator: "\n").map(
             String.init)
     }
 
-    /// Whether `adopt` has prepared data that no agent has started yet.
+    /// Whether `matriarch adopt` has prepared a data directory that no agent has started yet.
     public var hasAdoptedData: Bool { Files.exists(adoptedMarker) || Files.isDirectory(adoptedDirectory) }
 
     public var hasData: Bool { !DataDirectory.isAbsent(self) }
 
-    /// The parent of the postmaster that runs in the data directory; nil when none does.
+    /// The PID of the parent of the postmaster that is running in the data directory; nil if no postmaster is
+    /// running there.
     public var postmasterParent: Int32? { Postmaster.find(self)?.entry.parent }
 
-    /// Takes the note of a release out of data that was adopted since.
+    /// Removes the file `RELEASED` from a data directory that was released earlier and has been adopted
+    /// again.
     public func forgetRelease() throws {
         for path in [dataDirectory, adoptedDirectory].map(ReleasedData.note) where Files.exists(path) {
             try Files.removeDurably(path)

@@ -3,13 +3,13 @@ internal import Platform
 internal import Postgres
 internal import Supervision
 
-/// The files that make a member's data directory plain, and what the operator is told of them. Working them
-/// out changes nothing.
+/// Generates the configuration files that a member needs to run as a plain Postgres after `matriarch
+/// release`, and the notes for the operator. Creating this value does not change the data directory.
 struct ReleasedFiles {
     private static let passwordName = "standby.pgpass"
 
     private let member: ReleasedMember
-    /// By their names in the data directory.
+    /// The contents of each new file, by the file's name in the data directory.
     private(set) var contents: [String: [UInt8]]
     private(set) var notes: [String] = []
 
@@ -46,7 +46,8 @@ struct ReleasedFiles {
                 + "\(access.localRole.shellWord) postgres")
     }
 
-    /// A standby's settings. They go where `pg_basebackup -R` puts them, and Patroni looks for them.
+    /// Returns the settings with which a released standby streams from its primary; empty for a primary. They
+    /// belong in postgresql.auto.conf, where `pg_basebackup -R` puts them and Patroni looks for them.
     private func following(verification: [ReleasedSettings.Entry]) throws -> [ReleasedSettings.Entry] {
         guard let upstream = member.upstream else { return [] }
         let parameters: [ReleasedSettings.Entry] = [
@@ -55,7 +56,8 @@ struct ReleasedFiles {
             ("dbname", "postgres"),
             ("application_name", member.record.map(member.applicationName) ?? member.name),
         ]
-        // libpq gives up on TLS when it may not look for a client certificate in the home directory.
+        // `sslcert` is set to a file that does not exist. Otherwise libpq looks for a client certificate in
+        // the home directory, and gives up on TLS if it may not read that directory.
         let secured = verification.isEmpty ? [] : verification + [(key: "sslcert", value: "none")]
         let words = (parameters + secured).map { key, value in
             let isWord = !value.contains { $0.isWhitespace || "'\\".contains($0) }
@@ -69,7 +71,8 @@ struct ReleasedFiles {
         return entries
     }
 
-    /// The slots that only an agent would advance. Postgres itself advances those that it has synced.
+    /// Returns the replication slots to drop, because only an agent would advance them and they would retain
+    /// WAL forever. Logical slots that Postgres synchronizes itself are kept.
     static func unusedSlots(of member: ReleasedMember) throws -> [SlotState] {
         let wanted = member.staysPrimary ? member.others.map(\.slotName) : []
         let copies = try SlotRecord.read(member.instance).copies

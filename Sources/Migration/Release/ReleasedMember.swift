@@ -4,9 +4,11 @@ internal import Platform
 public import Postgres
 public import Supervision
 
-/// What one data member is once Matriarch has gone: its role, its ports, and whom it replicates with.
+/// Describes how a data member will run after `matriarch release` has converted it to a plain Postgres: its
+/// role, its port, and the servers that it replicates with.
 public struct ReleasedMember {
-    /// The files of `replication_certificates`.
+    /// The paths of the certificate, key and CA files that the member uses for the setting
+    /// `replication_certificates`.
     public struct CertificateFiles {
         let certificate: String
         let key: String
@@ -20,11 +22,12 @@ public struct ReleasedMember {
     let instance: PostgresInstance
     let document: ClusterDocument
     let name: String
-    /// The value of `proxy_port`; 0 without a proxy.
+    /// The value of the setting `proxy_port`; 0 if this node has no read-write proxy port.
     private let proxyPort: Int
-    /// The value of `proxy_socket_directory`.
+    /// The value of the setting `proxy_socket_directory`; nil if it is not set.
     public var proxySocketDirectory: String?
-    /// Other nodes may run on this machine, so the usual socket directory is not this node's.
+    /// Whether other nodes may run on this machine. If so, this node must not use the default socket
+    /// directory, /var/run/postgresql.
     public var mayShareMachine = false
     public var certificateFiles: CertificateFiles?
 
@@ -34,18 +37,25 @@ public struct ReleasedMember {
 
     var dataMembers: [Member] { document.members.filter { $0.kind == .data } }
     var others: [Member] { dataMembers.filter { $0.id.name != name } }
-    /// Nil for a removed member.
+    /// This member's entry in the cluster's shared state; nil if the member has been removed from the
+    /// cluster.
     var record: Member? { document.member(MemberID(name)) }
-    /// Nil where the document names this member, or none.
+    /// The primary from which this member will stream; nil if this member is itself the primary, or if the
+    /// cluster has no primary.
     var upstream: Member? { others.first { $0.id == document.primaryMember } }
 
-    /// The primary on record. Unless the cluster has agreed to the release, a standby stays one.
+    /// Whether this member will run as the primary after the release. The cluster's shared state must name it
+    /// as the primary. If the cluster has not committed the release, a member that has standby.signal remains
+    /// a standby even then.
     public var staysPrimary: Bool {
         document.primaryMember?.name == name && (document.isReleased || !Files.exists(instance.standbySignal))
     }
 
-    /// No member knows another's `proxy_port`. Where even their `postgres_port` differs, each keeps that one,
-    /// so that the standbys find the primary.
+    /// Whether the released Postgres will listen on the proxy's port, which applications already use.
+    ///
+    /// A member does not know the other members' `proxy_port`, and has to assume that it equals its own. If
+    /// the members' `postgres_port` values differ, that assumption is unsafe. Each member then keeps its
+    /// `postgres_port`, so that the standbys can find the primary.
     private var takesProxyPort: Bool {
         proxyPort != 0 && dataMembers.allSatisfy { $0.postgresPort == instance.port }
     }
@@ -63,29 +73,33 @@ public struct ReleasedMember {
         return found ?? "/tmp"
     }
 
-    /// The instance as it runs without the agent.
+    /// The Postgres instance with the port and socket directory that it will have without the agent.
     var plain: PostgresInstance {
         var plain = instance
         (plain.port, plain.socketDirectory, plain.replicationTLS) = (port, socketDirectory, nil)
         return plain
     }
 
-    // MARK: replication
+    // MARK: Replication
 
-    /// The node's name, as Patroni and repmgr use it, unless Postgres would cut it or take it for another.
+    /// Returns the `application_name` under which `member` will stream. It is the node's name, as in Patroni
+    /// and repmgr, unless Postgres would truncate that name or confuse it with a name that differs only in
+    /// case.
     func applicationName(of member: Member) -> String {
         let name = member.id.name
         let isUnique = dataMembers.count { $0.id.name.lowercased() == name.lowercased() } == 1
         return isUnique && name.utf8.count < 64 ? name : member.synchronousName
     }
 
-    /// The standbys that this member waits for as a primary; a standby needs them once it is promoted.
+    /// The value of `synchronous_standby_names` after the release. A standby gets the setting too, because it
+    /// needs it if it is promoted later.
     var synchronousStandbys: ManagedConfiguration.SynchronousStandbys {
         let durability = document.durability
         guard durability.isQuorum || durability.isJoint else { return .none }
         var (members, needed) = (Set(durability.target.members), durability.target.acknowledgements)
         if !document.isReleased {
-            // The set has shrunk while the agents were stopped one by one.
+            // The cluster has not committed the release, so the set of synchronous standbys may have shrunk
+            // while the agents were stopped one by one. All eligible members are added back.
             let able = dataMembers.filter {
                 $0.region == document.primaryRegion && !$0.isLeaving && !$0.tags.contains("nosync")
             }
@@ -101,7 +115,7 @@ public struct ReleasedMember {
         return needed == 0 || names.isEmpty ? .none : .any(min(needed, names.count), names)
     }
 
-    /// One sentence for the operator.
+    /// A description of the member's role after the release, for a message to the operator.
     public var role: String {
         if staysPrimary { return "a plain primary on port \(port)" }
         guard let upstream else {

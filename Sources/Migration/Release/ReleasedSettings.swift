@@ -4,7 +4,9 @@ internal import Platform
 internal import Postgres
 internal import Supervision
 
-/// Writes what the agent's files and the postmaster's command line had in force into postgresql.conf.
+/// Generates postgresql.conf and postgresql.auto.conf for a member that `matriarch release` converts to a
+/// plain Postgres. The new files contain the settings that the agent had supplied through its own files and
+/// the postmaster's command line.
 struct ReleasedSettings {
     typealias Entry = (key: String, value: String)
 
@@ -14,13 +16,16 @@ struct ReleasedSettings {
 
     private static let heading =
         "From `matriarch release`: the settings in use under Matriarch. They override the lines above."
-    /// These served failovers and the agent's own files. Without the agent, Postgres must restart itself.
+    /// The agent's settings that are not carried over, because they only served failover or pointed to the
+    /// agent's own files. For example, the agent turns `restart_after_crash` off, but without an agent
+    /// Postgres must restart itself.
     private static let dropped: Set = [
         "restart_after_crash", "wal_retrieve_retry_interval", "hba_file", "ident_file", "include_if_exists",
         "matriarch.stream_timeout",
     ]
 
-    /// The operator's postgresql.conf with our values at its end. The lines that they override are comments.
+    /// Returns the new postgresql.conf: the operator's file, followed by the agent's settings and `entries`.
+    /// The operator's lines that these settings override are commented out.
     func main(with entries: [Entry]) throws -> [UInt8] {
         let all = try (inForce() + entries).filter { !Self.dropped.contains($0.key) } + ruleFiles()
         let last = all.indices.filter { index in !all[(index + 1)...].contains { $0.key == all[index].key } }
@@ -32,9 +37,11 @@ struct ReleasedSettings {
         return SettingLine.text(of: own + [SettingLine([]), SettingLine(comment: Self.heading)] + added)
     }
 
-    /// postgresql.auto.conf without the agent's values, and with `entries`.
+    /// Returns the new postgresql.auto.conf: the existing file without the agent's values, followed by
+    /// `entries`.
     ///
-    /// - Parameter removed: keys that would override what postgresql.conf is to say.
+    /// - Parameter removed: Further parameters to remove, because they would override the new
+    ///   postgresql.conf.
     func automatic(without removed: Set<String>, with entries: [Entry]) throws -> [UInt8] {
         let own = try lines(of: "postgresql.auto.conf").filter { line in
             guard let key = line.name else { return true }
@@ -44,12 +51,14 @@ struct ReleasedSettings {
         return SettingLine.text(of: own + entries.map { SettingLine($0.key, $0.value) })
     }
 
-    /// A later entry wins.
+    /// Returns the settings that the agent currently applies, adjusted for running without the agent. If a
+    /// parameter occurs more than once, the later entry wins.
     private func inForce() throws -> [Entry] {
         let names = ManagedSettings.syncStandbys(member.synchronousStandbys)
         let socket = member.socketDirectory
         var all = try shared()
-        // A standby had this level for the case of a promotion that nobody ordered.
+        // `synchronous_commit` is dropped if there will be no synchronous standbys. A standby had that
+        // setting only in case somebody promoted it by hand.
         all += try entries(in: ManagedSettings.fileName).filter { entry in
             (entry.key != "synchronous_commit" || !names.isEmpty)
                 && !ReadOnlyMode.settings.contains { $0.key == entry.key }
@@ -68,24 +77,28 @@ struct ReleasedSettings {
         return all
     }
 
-    /// The settings that the agent raised on the command line, where they won over ALTER SYSTEM too.
+    /// Returns the settings that the agent raised on the postmaster's command line, where they also overrode
+    /// ALTER SYSTEM.
     func raised() throws -> [Entry] { try sizes() + walLevel() }
 
-    /// The cluster-wide settings, without those that this Postgres did not start with.
+    /// Returns the cluster-wide settings from `matriarch config set`. For a value with which this Postgres
+    /// failed to start, the last value that worked is returned instead.
     private func shared() throws -> [Entry] {
         let refused = ClusterSettingsFile(instance: instance).refused?.names ?? []
         return try entries(in: ClusterSettingsFile.name).filter { !refused.contains($0.key) }
             + entries(in: ClusterSettingsFile.provenName).filter { refused.contains($0.key) }
     }
 
-    /// The value that the files give a setting.
+    /// Returns the value that the configuration files give the parameter `name`, as `postgres -C` reports it.
     private func filed(_ name: String) throws -> String {
         let text = try instance.run(
             "postgres", ["-D", instance.dataDirectory, "-C", name], timeout: .seconds(10))
         return String(text.prefix { !$0.isNewline })
     }
 
-    /// A standby does not start with less than its primary has, and none with more slots than it may have.
+    /// Returns the limits that must be raised for Postgres to start. A standby does not start if limits such
+    /// as `max_connections` are lower than on its primary. No server starts with more replication slots than
+    /// `max_replication_slots`.
     private func sizes() throws -> [Entry] {
         var least = try ControlData.read(instance).required.filter {
             !member.staysPrimary || $0.key == "max_wal_senders"
@@ -103,7 +116,8 @@ struct ReleasedSettings {
         return try filed("wal_level") == "minimal" ? [("wal_level", "replica")] : []
     }
 
-    /// The operator's files may still name the rules of the time before the cluster.
+    /// Returns overrides for `hba_file` and `ident_file` if these do not point into the data directory. The
+    /// operator's configuration may still name the files that were used before the data was adopted.
     private func ruleFiles() throws -> [Entry] {
         try [("hba_file", "pg_hba.conf"), ("ident_file", "pg_ident.conf")].compactMap { key, name in
             let path = try filed(key)
@@ -113,7 +127,9 @@ struct ReleasedSettings {
         }
     }
 
-    /// Nil without a backup policy. Its files hold the repository's keys, so they lie where no backup goes.
+    /// The pgBackRest runner with which the released Postgres keeps archiving WAL; nil if the cluster has no
+    /// backups. Its configuration contains the repository's keys, so it is stored outside the data directory,
+    /// where no backup includes it.
     var backupTool: PgBackRest? {
         member.document.backup.map {
             PgBackRest(

@@ -4,17 +4,20 @@ internal import Platform
 internal import Postgres
 internal import Supervision
 
-/// The certificates of a released member, as files of its data directory. Settings name them without a
-/// directory, so that the data may move.
+/// Generates the TLS certificate files and settings for a member that `matriarch release` converts to a plain
+/// Postgres. The files are stored in the data directory, and the settings use relative paths, so that the
+/// directory can be moved.
 struct ReleasedTLS {
     private static let serverName = "tls_server.pem"
     private static let authorityName = "tls_authority.pem"
 
     private(set) var files: [String: String] = [:]
     private(set) var settings: [ReleasedSettings.Entry] = []
-    /// The operator's values from ALTER SYSTEM that the agent had replaced by its own.
+    /// The TLS parameters that the operator had set with ALTER SYSTEM and the agent had replaced with its own
+    /// values. They are put back into postgresql.auto.conf.
     private(set) var restored: [ReleasedSettings.Entry] = []
-    /// How a standby verifies the primary, as parameters of libpq; empty where it does not.
+    /// The libpq parameters with which a standby verifies the primary's identity; empty if the standby does
+    /// not verify it.
     private(set) var verification: [ReleasedSettings.Entry] = []
     private(set) var notes: [String] = []
 
@@ -39,10 +42,12 @@ struct ReleasedTLS {
         let plan = try TLSPlan(security.tls, own, member.plain, isRunning: false)
         notes += plan.failures
         settings = [("ssl", "on")]
-        // Postgres does not start with these files when they are of no use.
+        // The CA and CRL files are cleared when the operator's files are unusable, because Postgres would not
+        // start with them.
         if plan.settings["ssl_crl_file"] != nil { settings += [("ssl_ca_file", ""), ("ssl_crl_file", "")] }
         let isPrimarysOwn = member.upstream.map { security.ownCertificates.contains($0.id) } ?? false
-        // SCRAM with channel binding proves the primary where no known authority has signed its certificate.
+        // If the primary uses the operator's own certificate, no CA that Matriarch knows has signed it. The
+        // standby then authenticates the primary by SCRAM with channel binding instead.
         verification =
             isPrimarysOwn ? [("sslmode", "require"), ("channel_binding", "require")] : Self.byAuthority
         if !plan.state.isOwnCertificate || member.upstream != nil && !isPrimarysOwn {
