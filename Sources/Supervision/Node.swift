@@ -150,6 +150,8 @@ public struct Node: Sendable {
     public var isLeader: Bool { raft.isLeader }
     public var leader: MemberID? { raft.leader }
     public var isStreaming: Bool { postgres.isStreaming }
+    /// Whether an operator has released the cluster from Matriarch's management.
+    public var isReleased: Bool { view.isReleased }
     public var dataState: DataState { store.data.state }
     public var frozenTerm: Term { store.data.frozenTerm }
     public var promise: Promise? { raft.promise }
