@@ -18,7 +18,8 @@ extension BackupSchedule {
     {
         guard isAutomatic else { return nil }
         let past = catalog.backups.filter { $0.began <= now + Self.clockTolerance }
-        guard !catalog.beginsAnew, !catalog.needsFull, let full = past.last(where: { $0.kind == .full })
+        guard !catalog.needsFullAfterVersionChange, !catalog.needsFull,
+            let full = past.last(where: { $0.kind == .full })
         else {
             return (.full, now)
         }
@@ -41,14 +42,14 @@ extension BackupSchedule {
     /// Returns a message that names the overdue backup, or nil if no backup is overdue. A backup is overdue
     /// when it is late by more than half its interval, and by more than an hour. The message does not change
     /// while the same backup stays overdue.
-    public func overdue(_ record: BackupRecord, at now: Int64) -> String? {
+    public func overdue(_ record: RepositorySummary, at now: Int64) -> String? {
         let shortest: Int64 = [fullSeconds, differentialSeconds].filter { $0 > 0 }.min() ?? 0
-        let limits: [(String, BackupRecord.Backup?, Int64)] = [
+        let limits: [(String, RepositorySummary.Backup?, Int64)] = [
             ("backup", record.newest, shortest), ("full backup", record.newestFull, fullSeconds),
         ]
         for case let (name, backup?, interval) in limits where interval > 0 {
             guard now - backup.ended > interval + max(interval / 2, 3600) else { continue }
-            let time = BackupText.time(backup.ended)
+            let time = BackupTimeFormatter.time(backup.ended)
             return "the next \(name) is overdue: the newest one, \(backup.label), is from \(time) UTC"
         }
         return nil
@@ -59,7 +60,7 @@ extension BackupSchedule {
 /// catalog. The planner itself stores only the results of its recent attempts, so that it can delay retries.
 public struct BackupPlanner: Sendable {
     /// A backup that should start now, with the reason for it.
-    public struct Due: Hashable, Sendable {
+    public struct DueBackup: Hashable, Sendable {
         public var kind: BackupCatalog.Kind
         public var reason: String
         /// Whether the backup repairs a problem, such as a failed backup or a gap in the WAL archive. It is
@@ -69,7 +70,7 @@ public struct BackupPlanner: Sendable {
 
     /// The current time in seconds, on two clocks. The wall clock (`wall`) is used for the schedule, and a
     /// monotonic clock (`steady`) is used for the delays between retries.
-    public struct Moment: Sendable {
+    public struct ClockReadings: Sendable {
         let wall: Int64
         let steady: Int64
 
@@ -80,7 +81,7 @@ public struct BackupPlanner: Sendable {
     private static let longestPause: Int64 = 3600
 
     /// The type of the last backup if that backup failed and must be retried; otherwise nil.
-    private var owed: BackupCatalog.Kind?
+    private var failedKindToRetry: BackupCatalog.Kind?
     private var failures = 0
     /// The number of unscheduled repair backups that followed each other closely, which happens when the
     /// repository keeps losing WAL. Each one lengthens the delay before the next backup.
@@ -90,24 +91,25 @@ public struct BackupPlanner: Sendable {
 
     public init() {}
 
-    public func due(_ catalog: BackupCatalog, _ schedule: BackupSchedule, at now: Moment) -> Due? {
+    public func due(_ catalog: BackupCatalog, _ schedule: BackupSchedule, at now: ClockReadings) -> DueBackup?
+    {
         guard now.steady >= pausedUntil else { return nil }
         let next = schedule.next(after: catalog, at: now.wall).flatMap { $0.time <= now.wall ? $0.kind : nil }
-        let begun = owed ?? catalog.unfinished
-        if let next, begun != .full { return Due(kind: next, reason: "it is due", isRepair: false) }
-        if let begun { return Due(kind: begun, reason: "the last backup was not completed") }
+        let begun = failedKindToRetry ?? catalog.unfinished
+        if let next, begun != .full { return DueBackup(kind: next, reason: "it is due", isRepair: false) }
+        if let begun { return DueBackup(kind: begun, reason: "the last backup was not completed") }
         guard schedule.isAutomatic, let gap = catalog.failure else { return nil }
-        return Due(kind: .differential, reason: gap)
+        return DueBackup(kind: .differential, reason: gap)
     }
 
-    public mutating func failed(_ kind: BackupCatalog.Kind, at now: Moment) {
-        owed = kind
+    public mutating func failed(_ kind: BackupCatalog.Kind, at now: ClockReadings) {
+        failedKindToRetry = kind
         pausedUntil = now.steady + Self.pause(after: failures)
         failures += 1
     }
 
-    public mutating func succeeded(wasRepair: Bool, at now: Moment) {
-        (owed, failures, pausedUntil) = (nil, 0, .min)
+    public mutating func succeeded(wasRepair: Bool, at now: ClockReadings) {
+        (failedKindToRetry, failures, pausedUntil) = (nil, 0, .min)
         guard wasRepair else { return }
         repairs = lastRepair.map { now.steady - $0 <= 2 * Self.longestPause } == true ? repairs + 1 : 0
         lastRepair = now.steady
@@ -144,10 +146,10 @@ extension BackupCatalog {
 
     /// A summary of this catalog, to be stored in the cluster's shared state. Fields that the catalog cannot
     /// know, such as the error of the last backup, are left empty.
-    public var record: BackupRecord {
-        var record = BackupRecord()
+    public var record: RepositorySummary {
+        var record = RepositorySummary()
         record.foreignTimelines =
-            foreignTimelines.isEmpty ? nil : foreignTimelines.suffix(BackupRecord.mostForeign)
+            foreignTimelines.isEmpty ? nil : foreignTimelines.suffix(RepositorySummary.mostForeign)
         record.newest = newest.map { .init(label: $0.label, ended: $0.ended) }
         // The newest full backup counts even if its own WAL is missing, because later backups still build on
         // its files.

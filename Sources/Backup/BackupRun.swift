@@ -33,7 +33,7 @@ public struct BackupProgress: Hashable, Codable, Sendable {
     public init(_ stage: Stage) { self.stage = stage }
 
     /// Updates the progress from one line that pgBackRest has logged at the level `detail`.
-    mutating func take(_ line: String) {
+    mutating func handleLogLine(_ line: String) {
         let text = line.drop { $0 != ":" }.dropFirst(2)
         if text.hasPrefix("backup start archive") {
             stage = .copying
@@ -55,12 +55,12 @@ public struct BackupProgress: Hashable, Codable, Sendable {
 public struct BackupRun: Sendable {
     let policy: BackupPolicy
     let instance: PostgresInstance
-    let rank: RepositoryRank
+    let rank: RepositoryOrdinal
 
     /// How long a backup waits for the agent to apply a newly configured backup policy to Postgres.
     private static let settlingTime = Duration.seconds(30)
 
-    public init(_ policy: BackupPolicy, _ instance: PostgresInstance, rank: RepositoryRank = .first) {
+    public init(_ policy: BackupPolicy, _ instance: PostgresInstance, rank: RepositoryOrdinal = .first) {
         (self.policy, self.instance, self.rank) = (policy, instance, rank)
     }
 
@@ -70,7 +70,7 @@ public struct BackupRun: Sendable {
     /// to build on.
     ///
     /// - Returns: The label of the new backup.
-    public func take(
+    public func handleLogLine(
         _ kind: BackupCatalog.Kind, isWanted: () -> Bool, onProgress: @escaping (BackupProgress) -> Void
     ) throws(BackupError) -> String {
         try awaitArchiving(by: tool, isWanted: isWanted)
@@ -86,7 +86,7 @@ public struct BackupRun: Sendable {
                 DamageRecord.suspect([key], at: instance)
             }
             let before = progress
-            progress.take(line)
+            progress.handleLogLine(line)
             if progress != before { onProgress(progress) }
         }
         guard let label = progress.label else {
@@ -104,7 +104,7 @@ public struct BackupRun: Sendable {
     ///   - broken: The labels of the backups in which a restore test found missing or damaged files.
     public func expire(at now: Int64, broken: [String], isWanted: () -> Bool) throws(BackupError) {
         let info = try tool.run(["info", "--output=json"], within: .seconds(120), isWanted: isWanted)
-        let retention = try Retention(parsing: info, broken: broken)
+        let retention = try BackupRetention(parsing: info, broken: broken)
         // 9,999,999 is the highest count that pgBackRest accepts. With it, pgBackRest removes only the
         // leftovers of interrupted backups and expiries.
         let count = retention.fullBackupsToKeep(days: policy.schedule.retentionDays, at: now) ?? 9_999_999
@@ -133,8 +133,8 @@ public struct BackupRun: Sendable {
     private func awaitArchiving(by tool: PgBackRest, isWanted: () -> Bool) throws(BackupError) {
         let deadline = Deadline.after(Self.settlingTime)
         while true {
-            let archiver: RunningArchiver
-            do { archiver = try RunningArchiver(instance, within: .seconds(10)) } catch {
+            let archiver: RunningArchiveSettings
+            do { archiver = try RunningArchiveSettings(instance, within: .seconds(10)) } catch {
                 throw BackupError("can't check whether Postgres archives WAL: \(error)")
             }
             guard archiver.isOn else {

@@ -95,7 +95,7 @@ public struct AgentArguments: Hashable, Sendable {
 
     private static func unknown(_ name: String, _ key: String) -> ConfigurationError {
         let words = actions.map { String($0.name.dropFirst(2)) } + ["config"] + Setting.all.map(\.key)
-        let meant = Nearest.match(for: key, among: words)
+        let meant = SpellingSuggestion.match(for: key, among: words)
         let advice = meant.map { "; did you mean '--\($0)'?" } ?? "; matriarchd --help lists all flags"
         return ConfigurationError(at: .flag(name), "no such flag\(advice)")
     }

@@ -5,7 +5,7 @@ extension Configuration {
     /// uses no watchdog. The value is the watchdog's timeout plus room for a heartbeat, a network round trip,
     /// and the margin by which the guard kills Postgres before the lease expires (docs/internals/guard.md:
     /// The watchdog).
-    public var leastLease: Duration? {
+    public var minimumLeaseForWatchdog: Duration? {
         guard watchdogDevice != nil, nodeKind == .data else { return nil }
         return watchdogTimeout + .seconds(2 + watchdogTimeout.components.seconds / 8)
     }
@@ -13,11 +13,11 @@ extension Configuration {
     /// Returns an error message if `lease` is too short for this node's watchdog, so that the node could not
     /// be the primary. Returns nil if the lease is long enough.
     public func refusal(ofLease lease: Duration) -> String? {
-        guard let leastLease, lease < leastLease else { return nil }
+        guard let minimumLeaseForWatchdog, lease < minimumLeaseForWatchdog else { return nil }
         return
-            "lease_duration = \(Quantity.text(lease)) is too short for watchdog_device: with "
-            + "watchdog_timeout = \(Quantity.text(watchdogTimeout)), lease_duration must be at least "
-            + Quantity.text(leastLease)
+            "lease_duration = \(UnitValueFormat.text(lease)) is too short for watchdog_device: with "
+            + "watchdog_timeout = \(UnitValueFormat.text(watchdogTimeout)), lease_duration must be at least "
+            + UnitValueFormat.text(minimumLeaseForWatchdog)
     }
 }
 
@@ -26,7 +26,7 @@ extension SettingKind where Value == Duration {
         let any = duration(range)
         return SettingKind(
             allowed: any.allowed + ", in whole seconds",
-            parse: { (text) throws(Refusal) -> Duration in
+            parse: { (text) throws(InvalidSettingValue) -> Duration in
                 let value = try any.parse(text)
                 guard value.components.attoseconds == 0 else {
                     throw .bad("the value is not a whole number of seconds")

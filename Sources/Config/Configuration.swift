@@ -13,18 +13,18 @@ public struct Configuration: Hashable, Sendable {
     /// The number of members that must find each other before they create a new cluster. If nil, this node
     /// never creates a cluster, and only joins an existing one.
     public var bootstrapExpect: Int?
-    public var standbySource: SourceAddress?
+    public var standbySource: StandbySourceConninfo?
     public var standbySourcePasswordFile: String?
     public var clusterSecretFile: String?
     public var tlsCertificateFile: String?
     public var tlsKeyFile: String?
     public var tlsCAFile: String?
     public var tlsCAKeyFile: String?
-    public var replicationCertificates = CertificateUse.off
-    public var tls = Switch.on
+    public var replicationCertificates = ReplicationCertificateMode.off
+    public var tls = OnOffSetting.on
     public var tlsNames: [String] = []
     public var tuning = TuningMode.auto
-    public var proxySessions = SessionMode.close
+    public var proxySessions = ProxySessionMode.close
     public var proxyTLS = ProxyTLSMode.terminate
     /// The disk usage, in percent, at which the cluster becomes read-only; nil if this protection is off.
     public var diskReadOnlyAt: Int? = 95
@@ -38,7 +38,7 @@ public struct Configuration: Hashable, Sendable {
     public var tags: [String] = []
     /// The delay with which this node replays WAL, as set by the tag `delay`; nil if the node has no such
     /// tag.
-    public var replayDelay: Duration? { Tag.delay(in: tags) }
+    public var replayDelay: Duration? { NodeTagParser.delay(in: tags) }
     public var dataDirectory = "/var/lib/matriarch/postgres"
     /// A separate directory for the WAL; nil to leave `pg_wal` where it is.
     public var walDirectory: String?
@@ -58,7 +58,7 @@ public struct Configuration: Hashable, Sendable {
     /// The directory of the Postgres programs if the operator has set `postgres_bin_directory`; nil if the
     /// directory is detected automatically.
     public var namedBinDirectory: String? { isSet("postgres_bin_directory") ? postgresBinDirectory : nil }
-    public var allowNewerPostgres = Switch.off
+    public var allowNewerPostgres = OnOffSetting.off
 
     // The addresses and ports of this node.
     public var listenAddress = "*"
@@ -75,14 +75,14 @@ public struct Configuration: Hashable, Sendable {
     /// The port of the connection pooler to which the proxy routes clients; 0 to route them directly to
     /// Postgres.
     public var proxyPoolerPort = 0
-    public var proxyProtocol = Switch.off
+    public var proxyProtocol = OnOffSetting.off
     public var pgbouncerSocket: String?
     public var httpPort = 5500
     public var peerPort = 5501
 
     // Settings that control failover.
     public var leaseDuration = Duration.seconds(5)
-    public var leaseExpiry = LeaseExpiry.suspend
+    public var leaseExpiry = LeaseExpiryAction.suspend
     /// The interval between the Raft leader's heartbeats; nil to use a tenth of the cluster's current
     /// `lease_duration`.
     public var heartbeatInterval: Duration?
@@ -100,9 +100,9 @@ public struct Configuration: Hashable, Sendable {
     /// How long a member may be unreachable before it is removed automatically; nil to never remove members
     /// automatically.
     public var deadMemberRemoval: Duration?
-    public var hangFailover = Switch.off
+    public var hangFailover = OnOffSetting.off
     public var hangTimeout = Duration.seconds(10)
-    public var cascade = Cascade.region
+    public var cascade = CascadeMode.region
     /// The path of the Linux watchdog device; nil if no watchdog is used.
     public var watchdogDevice: String?
     public var watchdogTimeout = Duration.seconds(3)
@@ -126,22 +126,22 @@ public struct Configuration: Hashable, Sendable {
     public var hookCommand: String?
     public var hookTimeout = Duration.seconds(5)
 
-    private var origins: [String: Origin] = [:]
+    private var origins: [String: SettingOrigin] = [:]
 
     /// Creates a configuration in which every setting has its default value for the given machine.
-    public init(machine: Machine) {
+    public init(machine: HostEnvironment) {
         nodeName = machine.hostName
         postgresBinDirectory = machine.newestPostgresBinDirectory ?? ""
     }
 
     /// Returns where the value of the setting `key` came from: a file, the environment, a flag or the
     /// default.
-    public func origin(of key: String) -> Origin { origins[key] ?? .standard }
+    public func origin(of key: String) -> SettingOrigin { origins[key] ?? .standard }
 
     /// Returns whether the setting `key` was set explicitly, instead of having its default value.
     public func isSet(_ key: String) -> Bool { origins[key] != nil }
 
-    mutating func note(_ origin: Origin?, of key: String) { origins[key] = origin }
+    mutating func note(_ origin: SettingOrigin?, of key: String) { origins[key] = origin }
 
     /// The failover timeouts that are derived from this configuration's `lease_duration` and
     /// `heartbeat_interval`.
@@ -166,7 +166,7 @@ public enum SynchronousMode: String, Hashable, CaseIterable, Sendable {
 }
 
 /// The value of a setting that is either on or off.
-public enum Switch: String, Hashable, CaseIterable, Sendable {
+public enum OnOffSetting: String, Hashable, CaseIterable, Sendable {
     case off, on
 }
 
@@ -176,7 +176,7 @@ public enum TuningMode: String, Hashable, CaseIterable, Sendable {
 
 /// The value of `lease_expiry`: whether Postgres is paused or killed when the primary cannot renew its lease,
 /// which is its permission to accept writes.
-public enum LeaseExpiry: String, Hashable, CaseIterable, Sendable {
+public enum LeaseExpiryAction: String, Hashable, CaseIterable, Sendable {
     case suspend, stop
 }
 
@@ -186,7 +186,7 @@ public enum ProxyTLSMode: String, Hashable, CaseIterable, Sendable {
 
 /// The value of `proxy_sessions`: whether the proxy closes client sessions during a switchover, or moves them
 /// to the new primary.
-public enum SessionMode: String, Hashable, CaseIterable, Sendable {
+public enum ProxySessionMode: String, Hashable, CaseIterable, Sendable {
     case close, keep
 }
 
@@ -198,12 +198,12 @@ public enum CloneOrigin: String, Hashable, CaseIterable, Sendable {
 
 /// The value of `replication_certificates`: whether replication connections authenticate with the members'
 /// certificates.
-public enum CertificateUse: String, Hashable, CaseIterable, Sendable {
+public enum ReplicationCertificateMode: String, Hashable, CaseIterable, Sendable {
     case off, offer, require
 }
 
 /// The value of `cascade`: whether the standbys in a remote region use cascading replication.
-public enum Cascade: String, Hashable, CaseIterable, Sendable {
+public enum CascadeMode: String, Hashable, CaseIterable, Sendable {
     case off, region
 }
 
@@ -222,7 +222,7 @@ public struct Secret: Hashable, Sendable, CustomStringConvertible, CustomReflect
 }
 
 /// The place where a setting's value came from. Error messages and `matriarch config show` display it.
-public enum Origin: Hashable, Sendable, CustomStringConvertible {
+public enum SettingOrigin: Hashable, Sendable, CustomStringConvertible {
     /// The setting was not set, and has its default value.
     case standard
     /// The value came from a configuration file. `line` is nil in an error that concerns the whole file.

@@ -7,7 +7,7 @@ struct ConfigurationCheck {
     init(_ configuration: Configuration) { self.configuration = configuration }
 
     /// One contradiction: the keys of the settings involved, and the error message.
-    private struct Finding {
+    private struct SettingConflict {
         let keys: [String]
         let problem: String
     }
@@ -21,17 +21,17 @@ struct ConfigurationCheck {
         return findings.filter { finding in !finding.keys.contains { broken.contains($0) } }.map(error)
     }
 
-    private func error(_ finding: Finding) -> ConfigurationError {
+    private func error(_ finding: SettingConflict) -> ConfigurationError {
         let key = finding.keys.first { configuration.isSet($0) } ?? finding.keys[0]
         let value = Setting.named(key)?.text(in: configuration)
         return ConfigurationError(at: configuration.origin(of: key), key: key, value: value, finding.problem)
     }
 
-    private func contradiction(_ keys: [String], _ problem: String) -> Finding {
-        Finding(keys: keys, problem: problem)
+    private func contradiction(_ keys: [String], _ problem: String) -> SettingConflict {
+        SettingConflict(keys: keys, problem: problem)
     }
 
-    private func certificates() -> [Finding] {
+    private func certificates() -> [SettingConflict] {
         let (own, issuer) = (["tls_certificate_file", "tls_key_file"], "tls_ca_key_file")
         if configuration.isSet(issuer), let other = own.first(where: { configuration.isSet($0) }) {
             let problem =
@@ -47,7 +47,7 @@ struct ConfigurationCheck {
         return [contradiction(parts, problem)]
     }
 
-    private func membership() -> [Finding] {
+    private func membership() -> [SettingConflict] {
         var found = certificates()
         let proofs = [
             configuration.clusterSecretFile, configuration.tlsCertificateFile, configuration.tlsCAKeyFile,
@@ -93,8 +93,8 @@ struct ConfigurationCheck {
         return error(contradiction(["primary_region"], problem))
     }
 
-    private func machine() -> [Finding] {
-        var found: [Finding] = []
+    private func machine() -> [SettingConflict] {
+        var found: [SettingConflict] = []
         if !configuration.isSet("node_name") {
             var probe = configuration
             do {
@@ -121,7 +121,7 @@ struct ConfigurationCheck {
         return found
     }
 
-    private func ports() -> [Finding] {
+    private func ports() -> [SettingConflict] {
         let ports = [
             ("postgres_port", configuration.postgresPort), ("proxy_port", configuration.proxyPort),
             ("proxy_readonly_port", configuration.proxyReadonlyPort), ("http_port", configuration.httpPort),
@@ -136,8 +136,8 @@ struct ConfigurationCheck {
         }
     }
 
-    private func pooler() -> [Finding] {
-        var found: [Finding] = []
+    private func pooler() -> [SettingConflict] {
+        var found: [SettingConflict] = []
         if configuration.proxyPoolerPort != 0, configuration.proxySocketDirectory == nil {
             found.append(
                 contradiction(
@@ -155,7 +155,7 @@ struct ConfigurationCheck {
         return found
     }
 
-    private func directories() -> [Finding] {
+    private func directories() -> [SettingConflict] {
         let data = configuration.dataDirectory
         let others = [
             ("state_directory", configuration.stateDirectory),
@@ -170,7 +170,7 @@ struct ConfigurationCheck {
         }
     }
 
-    private func walDirectory() -> [Finding] {
+    private func walDirectory() -> [SettingConflict] {
         guard let wal = configuration.walDirectory else { return [] }
         func lies(_ path: String, in other: String) -> Bool { path == other || path.hasPrefix(other + "/") }
         let data = configuration.dataDirectory
@@ -186,7 +186,7 @@ struct ConfigurationCheck {
         return [contradiction(["wal_directory", "data_directory"], problem)]
     }
 
-    private func roles() -> [Finding] {
+    private func roles() -> [SettingConflict] {
         let roles = [
             ("operator_role", configuration.operatorRole), ("admin_role", configuration.adminRole),
             ("replication_role", configuration.replicationRole),
@@ -203,17 +203,18 @@ struct ConfigurationCheck {
     /// Checks that three heartbeats and the slowest network round trip fit into the part of the lease before
     /// the primary begins to stop (protocol.md: Times). The lease is the primary's time-limited permission to
     /// accept writes, and heartbeats renew it.
-    private func heartbeat() -> [Finding] {
+    private func heartbeat() -> [SettingConflict] {
         let timings = configuration.timings
         guard timings.roundTripBudget < Timings.leastRoundTrip else { return [] }
         let longest = timings.longestHeartbeat.milliseconds
         let left =
-            timings.roundTripBudget > .zero ? "only \(Quantity.text(timings.roundTripBudget))" : "no time"
+            timings.roundTripBudget > .zero
+            ? "only \(UnitValueFormat.text(timings.roundTripBudget))" : "no time"
         return [
             contradiction(
                 ["heartbeat_interval", "lease_duration"],
                 """
-                the heartbeat interval is too long for a lease of \(Quantity.text(timings.lease)). Three \
+                the heartbeat interval is too long for a lease of \(UnitValueFormat.text(timings.lease)). Three \
                 lost heartbeats would leave \(left) to renew the lease. Increase lease_duration, or set \
                 heartbeat_interval to at most \(longest)ms
                 """)

@@ -1,14 +1,14 @@
 /// An invalid setting that prevents the node from starting. The error says which setting is wrong, where it
 /// was set, and how to correct it.
 public struct ConfigurationError: Error, Hashable, CustomStringConvertible {
-    public let origin: Origin
+    public let origin: SettingOrigin
     /// The name of the setting; nil if the input could not be parsed as a setting at all.
     public let key: String?
     public let value: String?
     /// One or two sentences that say what is wrong and how to correct it.
     public let problem: String
 
-    init(at origin: Origin, key: String? = nil, value: String? = nil, _ problem: String) {
+    init(at origin: SettingOrigin, key: String? = nil, value: String? = nil, _ problem: String) {
         self.origin = origin
         self.key = key
         self.value = value
@@ -28,7 +28,7 @@ public struct ConfigurationError: Error, Hashable, CustomStringConvertible {
 
 /// A message for the operator about a setting that is valid, for example that it overrides an earlier line.
 public struct ConfigurationNotice: Hashable, Sendable, CustomStringConvertible {
-    public let origin: Origin
+    public let origin: SettingOrigin
     public let key: String
     public let text: String
 
@@ -37,8 +37,8 @@ public struct ConfigurationNotice: Hashable, Sendable, CustomStringConvertible {
 
 /// The reason why a setting's value is invalid. `ConfigurationReader` turns it into a `ConfigurationError` by
 /// adding the key and the place where the value was set.
-struct Refusal: Error {
+struct InvalidSettingValue: Error {
     let problem: String
 
-    static func bad(_ problem: String) -> Refusal { Refusal(problem: problem) }
+    static func bad(_ problem: String) -> InvalidSettingValue { InvalidSettingValue(problem: problem) }
 }

@@ -3,8 +3,8 @@
 public struct ConfigurationSources {
     public static let standardPath = "/etc/matriarch/matriarch.conf"
 
-    public var machine: Machine
-    public var files: ConfigurationFiles
+    public var machine: HostEnvironment
+    public var files: ConfigurationFileAccess
     /// The path of the configuration file. If nil, `standardPath` is used, and it is no error if that file is
     /// missing.
     public var path: String?
@@ -13,7 +13,10 @@ public struct ConfigurationSources {
     /// major version determines which Postgres programs are used.
     public var adopted: String?
 
-    public init(machine: Machine, files: ConfigurationFiles, path: String? = nil, flags: [SettingFlag] = []) {
+    public init(
+        machine: HostEnvironment, files: ConfigurationFileAccess, path: String? = nil,
+        flags: [SettingFlag] = []
+    ) {
         self.machine = machine
         self.files = files
         self.path = path
@@ -77,7 +80,7 @@ struct ConfigurationReader {
         readDefaultVariables()
         readFile(sources.path ?? ConfigurationSources.standardPath, mayBeMissing: sources.path == nil)
         readEnvironment()
-        for flag in sources.flags { take(flag.key, flag.value, from: .flag(flag.name)) }
+        for flag in sources.flags { handle(flag.key, flag.value, from: .flag(flag.name)) }
         resolveDefaults()
     }
 
@@ -88,7 +91,7 @@ struct ConfigurationReader {
     private mutating func readDefaultVariables() {
         for setting in Setting.all {
             for name in setting.defaultVariables {
-                if let value = variable(name) { take(setting.key, value, from: .environment(name)) }
+                if let value = variable(name) { handle(setting.key, value, from: .environment(name)) }
             }
         }
         configuration.operatorPassword = variable("OPERATOR_PASSWORD").map(Secret.init)
@@ -101,7 +104,7 @@ struct ConfigurationReader {
     private mutating func readEnvironment() {
         for setting in Setting.all {
             if let value = variable(setting.variable) {
-                take(setting.key, value, from: .environment(setting.variable))
+                handle(setting.key, value, from: .environment(setting.variable))
             }
         }
         let prefix = Setting.variablePrefix
@@ -109,7 +112,7 @@ struct ConfigurationReader {
         for name in sources.machine.environment.keys.sorted() where name.hasPrefix(prefix) {
             let word = String(name.dropFirst(prefix.count))
             if known.contains(word) { continue }
-            if let meant = Nearest.match(for: word, among: known) {
+            if let meant = SpellingSuggestion.match(for: word, among: known) {
                 let problem = "no such setting; did you mean \(prefix)\(meant)?"
                 errors.append(ConfigurationError(at: .environment(name), problem))
             }
@@ -119,11 +122,11 @@ struct ConfigurationReader {
     private mutating func readFile(_ path: String, mayBeMissing: Bool = false, depth: Int = 0) {
         switch sources.files.bytes(path) {
         case .success(let bytes):
-            for entry in ConfigurationFile.parse(bytes) {
+            for entry in ConfigurationFileParser.parse(bytes) {
                 switch entry {
-                case .success(let line): take(line, of: path, depth: depth)
+                case .success(let line): handle(line, of: path, depth: depth)
                 case .failure(let problem):
-                    let origin = Origin.file(path: path, line: problem.number)
+                    let origin = SettingOrigin.file(path: path, line: problem.number)
                     errors.append(ConfigurationError(at: origin, problem.text.withoutControls))
                 }
             }
@@ -138,15 +141,15 @@ struct ConfigurationReader {
         errors.append(ConfigurationError(at: .file(path: path, line: nil), problem))
     }
 
-    private mutating func take(_ line: ConfigurationFile.Line, of path: String, depth: Int) {
-        let origin = Origin.file(path: path, line: line.number)
+    private mutating func handle(_ line: ConfigurationFileParser.Line, of path: String, depth: Int) {
+        let origin = SettingOrigin.file(path: path, line: line.number)
         guard line.key == "include_dir" else {
             let earlier = configuration.origin(of: line.key)
             if case .file = earlier {
                 let text = "this setting was already set at \(earlier); this later line overrides it"
                 notices.append(ConfigurationNotice(origin: origin, key: line.key, text: text))
             }
-            return take(line.key, line.value, from: origin)
+            return handle(line.key, line.value, from: origin)
         }
         guard depth < SettingInclude.mostDepth else {
             let problem =
@@ -157,7 +160,7 @@ struct ConfigurationReader {
     }
 
     /// Reads every `*.conf` file in `directory`, sorted by name, as `include_dir` does in Postgres.
-    private mutating func include(directory: String, from origin: Origin, depth: Int) {
+    private mutating func include(directory: String, from origin: SettingOrigin, depth: Int) {
         switch sources.files.names(directory) {
         case .success(let names):
             for file in SettingInclude.files(among: names, in: directory) { readFile(file, depth: depth) }
@@ -174,10 +177,10 @@ struct ConfigurationReader {
         return file[...slash] + trimmed
     }
 
-    private mutating func take(_ key: String, _ value: String, from origin: Origin) {
+    private mutating func handle(_ key: String, _ value: String, from origin: SettingOrigin) {
         guard let setting = Setting.named(key) else {
             let keys = Setting.all.map(\.key) + ["include_dir"]
-            let hint = Nearest.suggestion(for: key, among: keys)
+            let hint = SpellingSuggestion.suggestion(for: key, among: keys)
             let lists =
                 "; 'matriarchd --describe-config' lists all settings. Set PostgreSQL parameters with "
                 + "'matriarch config set' or 'config apply', or in matriarch_parameters if you use Ansible"
@@ -198,7 +201,7 @@ struct ConfigurationReader {
 
     /// Rejects characters that no setting may contain, whatever its source. In environment variables and
     /// flags, invalid UTF-8 has already been replaced with U+FFFD, so that character is rejected too.
-    private static func checkText(_ value: String) throws(Refusal) {
+    private static func checkText(_ value: String) throws(InvalidSettingValue) {
         if value.unicodeScalars.contains("\u{FFFD}") {
             throw .bad("the value is not valid UTF-8, or contains the replacement character U+FFFD")
         }
@@ -207,7 +210,7 @@ struct ConfigurationReader {
         }
     }
 
-    private mutating func refuse(_ key: String, _ value: String, _ origin: Origin, _ problem: String) {
+    private mutating func refuse(_ key: String, _ value: String, _ origin: SettingOrigin, _ problem: String) {
         errors.append(ConfigurationError(at: origin, key: key, value: value, problem))
     }
 
@@ -224,7 +227,7 @@ struct ConfigurationReader {
             let alone = configuration.peers.isEmpty ? "127.0.0.1" : ""
             configuration.nodeAddress = sources.machine.addresses.first ?? alone
         }
-        if !configuration.isSet("postgres_bin_directory"), let server = serverOfData {
+        if !configuration.isSet("postgres_bin_directory"), let server = binDirectoryMatchingData {
             configuration.postgresBinDirectory = server
         }
     }
@@ -235,7 +238,7 @@ struct ConfigurationReader {
     ///
     /// During an adoption or a clone the data directory may be empty, so the `PG_VERSION` files in the
     /// agent's directories next to it are read too.
-    private var serverOfData: String? {
+    private var binDirectoryMatchingData: String? {
         let servers = sources.machine.postgresBinDirectories
         // With only one installed version there is nothing to choose, so the disk is not read. A hung disk
         // would block the read.
@@ -244,7 +247,7 @@ struct ConfigurationReader {
         for place in sources.adopted.map({ [$0] }) ?? own {
             guard case .success(let bytes) = sources.files.bytes(place + "/PG_VERSION") else { continue }
             let version = String(decoding: bytes, as: UTF8.self).filter { !$0.isWhitespace }
-            return servers.first { Machine.version(in: $0) == version }
+            return servers.first { HostEnvironment.version(in: $0) == version }
         }
         return nil
     }

@@ -24,7 +24,7 @@ public struct PeerAddress: Hashable, Sendable, CustomStringConvertible {
     /// entry is the way to name many members.
     static let maximumCount = 64
 
-    static func list(_ text: String) throws(Refusal) -> [PeerAddress] {
+    static func list(_ text: String) throws(InvalidSettingValue) -> [PeerAddress] {
         let entries = text.split(separator: ",", omittingEmptySubsequences: false).map { $0.trimmed }
         guard entries.count <= maximumCount else {
             throw .bad("the list has more than \(maximumCount) entries")
@@ -35,7 +35,7 @@ public struct PeerAddress: Hashable, Sendable, CustomStringConvertible {
         return result
     }
 
-    private static func one(_ text: String) throws(Refusal) -> PeerAddress {
+    private static func one(_ text: String) throws(InvalidSettingValue) -> PeerAddress {
         let isDNS = text.hasPrefix("dns:")
         let rest = isDNS ? String(text.dropFirst(4)) : text
         let (host, port) = try split(rest, of: text)
@@ -47,7 +47,8 @@ public struct PeerAddress: Hashable, Sendable, CustomStringConvertible {
 
     /// Splits an entry into its host and its optional port. Text with several colons and no brackets is an
     /// IPv6 address without a port.
-    private static func split(_ text: String, of entry: String) throws(Refusal) -> (String, Int?) {
+    private static func split(_ text: String, of entry: String) throws(InvalidSettingValue) -> (String, Int?)
+    {
         var host = text
         var portText: String?
         if text.hasPrefix("["), let close = text.firstIndex(of: "]") {

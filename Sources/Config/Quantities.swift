@@ -2,7 +2,7 @@ import Consensus
 
 /// Parses and formats durations and sizes with units, in the syntax of postgresql.conf, such as `5s` or
 /// `16MB`.
-public enum Quantity {
+public enum UnitValueFormat {
     private struct Unit {
         let name: String
         let factor: Int64
@@ -35,11 +35,11 @@ public enum Quantity {
         (try? duration(text)).flatMap { $0 <= longest ? $0 : nil }
     }
 
-    static func duration(_ text: String) throws(Refusal) -> Duration {
+    static func duration(_ text: String) throws(InvalidSettingValue) -> Duration {
         .milliseconds(try amount(text, in: times, example: "5s"))
     }
 
-    static func bytes(_ text: String) throws(Refusal) -> UInt64 {
+    static func bytes(_ text: String) throws(InvalidSettingValue) -> UInt64 {
         UInt64(try amount(text, in: sizes, example: "16MB"))
     }
 
@@ -58,7 +58,9 @@ public enum Quantity {
     /// Parses a number with a unit, and returns the amount in the smallest unit. A number other than 0 must
     /// have a unit: `lease_duration = 5` could mean seconds or milliseconds, and a wrong guess would make a
     /// timeout a thousand times too short or too long.
-    private static func amount(_ text: String, in units: [Unit], example: String) throws(Refusal) -> Int64 {
+    private static func amount(_ text: String, in units: [Unit], example: String) throws(InvalidSettingValue)
+        -> Int64
+    {
         let number = text.prefix { $0.isASCII && ($0.isNumber || $0 == ".") }
         let name = text.dropFirst(number.count).drop { $0 == " " }
         let names = units.reversed().map(\.name).joined(separator: ", ")

@@ -11,7 +11,7 @@ public struct Setting: Sendable {
     }
 
     /// What the operator must do for a new value of the setting to take effect.
-    public enum Change: Sendable {
+    public enum ChangeRequirement: Sendable {
         /// A new value takes effect when the agent reloads its configuration (SIGHUP).
         case reload
         /// A new value takes effect when the agent restarts. Postgres can keep running.
@@ -31,7 +31,7 @@ public struct Setting: Sendable {
 
     public let key: String
     public let section: Section
-    public let change: Change
+    public let change: ChangeRequirement
     /// A description of the allowed values, for the manual.
     public let allowed: String
     /// One paragraph that explains the setting, for the manual and the sample file.
@@ -44,14 +44,14 @@ public struct Setting: Sendable {
     /// variables that a hosting platform provides, such as `FLY_REGION`.
     public let defaultVariables: [String]
 
-    let take: @Sendable (String, inout Configuration) throws(Refusal) -> Void
+    let take: @Sendable (String, inout Configuration) throws(InvalidSettingValue) -> Void
     let copy: @Sendable (Configuration, inout Configuration) -> Void
     private let show: @Sendable (Configuration) -> String
 
     init<Value>(
         _ key: String, _ field: any WritableKeyPath<Configuration, Value> & Sendable,
         _ kind: SettingKind<Value>,
-        in section: Section, change: Change, default words: String? = nil,
+        in section: Section, change: ChangeRequirement, default words: String? = nil,
         example: String? = nil, defaultVariables variables: [String] = [], help: String
     ) {
         self.key = key
@@ -62,7 +62,7 @@ public struct Setting: Sendable {
         allowed = kind.allowed
         defaultDescription = words
         defaultVariables = variables
-        take = { (text, configuration) throws(Refusal) in
+        take = { (text, configuration) throws(InvalidSettingValue) in
             configuration[keyPath: field] = try kind.parse(text)
         }
         copy = { $1[keyPath: field] = $0[keyPath: field] }
@@ -137,7 +137,7 @@ extension Configuration {
     /// A configuration in which every setting has its default value, without any defaults that come from a
     /// machine.
     public static let standard = Configuration(
-        machine: Machine(hostName: "", addresses: [], postgresBinDirectories: [], environment: [:]))
+        machine: HostEnvironment(hostName: "", addresses: [], postgresBinDirectories: [], environment: [:]))
 
     /// Parses `value` and assigns it to `setting`.
     ///

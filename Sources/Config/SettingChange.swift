@@ -4,8 +4,8 @@ public struct SettingChange: Hashable, Sendable, CustomStringConvertible {
     public let key: String
     public let old: String
     public let new: String
-    public let origin: Origin
-    public let change: Setting.Change
+    public let origin: SettingOrigin
+    public let change: Setting.ChangeRequirement
 
     public var description: String {
         let values = "\(key): '\(old)' → '\(new)' (\(origin))"
@@ -70,7 +70,7 @@ extension Configuration {
 
     /// Returns the configuration for an agent that starts while Postgres is still running with the
     /// configuration `running`. Settings that need a restart of Postgres keep their values from `running`.
-    public func beside(_ running: Configuration) -> Configuration {
+    public func keepingNodeRestartSettings(_ running: Configuration) -> Configuration {
         let kept = running.changes(to: self).filter { $0.change == .nodeRestart }
         return taking(kept.compactMap { Setting.named($0.key) }, from: running)
     }

@@ -4,14 +4,14 @@ import Consensus
 /// describes the allowed values.
 struct SettingKind<Value: Hashable & Sendable>: Sendable {
     let allowed: String
-    let parse: @Sendable (String) throws(Refusal) -> Value
+    let parse: @Sendable (String) throws(InvalidSettingValue) -> Value
     let print: @Sendable (Value) -> String
 
     /// The optional variant of this type, in which an empty string stands for nil.
     var orUnset: SettingKind<Value?> {
         SettingKind<Value?>(
             allowed: allowed,
-            parse: { (text) throws(Refusal) -> Value? in text.isEmpty ? nil : try parse(text) },
+            parse: { (text) throws(InvalidSettingValue) -> Value? in text.isEmpty ? nil : try parse(text) },
             print: { value in value.map(print) ?? "" })
     }
 
@@ -19,8 +19,8 @@ struct SettingKind<Value: Hashable & Sendable>: Sendable {
     var orOff: SettingKind<Value?> {
         SettingKind<Value?>(
             allowed: "\(allowed), or off",
-            parse: { (text) throws(Refusal) -> Value? in
-                Boolean.words[text.lowercased()] == false && text != "0" ? nil : try parse(text)
+            parse: { (text) throws(InvalidSettingValue) -> Value? in
+                BooleanParser.words[text.lowercased()] == false && text != "0" ? nil : try parse(text)
             },
             print: { value in value.map(print) ?? "off" })
     }
@@ -28,13 +28,13 @@ struct SettingKind<Value: Hashable & Sendable>: Sendable {
 
 extension SettingKind where Value: Comparable {
     private static func quantity(
-        _ range: ClosedRange<Value>, read: @escaping @Sendable (String) throws(Refusal) -> Value,
+        _ range: ClosedRange<Value>, read: @escaping @Sendable (String) throws(InvalidSettingValue) -> Value,
         write: @escaping @Sendable (Value) -> String
     ) -> Self {
         let allowed = "\(write(range.lowerBound)) … \(write(range.upperBound))"
         return SettingKind(
             allowed: allowed,
-            parse: { (text) throws(Refusal) -> Value in
+            parse: { (text) throws(InvalidSettingValue) -> Value in
                 let value = try read(text)
                 guard range.contains(value) else { throw .outside(allowed) }
                 return value
@@ -43,11 +43,11 @@ extension SettingKind where Value: Comparable {
     }
 
     static func duration(_ range: ClosedRange<Duration>) -> Self where Value == Duration {
-        quantity(range, read: Quantity.duration, write: { Quantity.text($0) })
+        quantity(range, read: UnitValueFormat.duration, write: { UnitValueFormat.text($0) })
     }
 
     static func size(_ range: ClosedRange<UInt64>) -> Self where Value == UInt64 {
-        quantity(range, read: Quantity.bytes, write: { Quantity.text(bytes: $0) })
+        quantity(range, read: UnitValueFormat.bytes, write: { UnitValueFormat.text(bytes: $0) })
     }
 }
 
@@ -56,7 +56,7 @@ extension SettingKind where Value == Int {
         let allowed = words ?? "\(range.lowerBound) … \(range.upperBound)"
         return SettingKind(
             allowed: allowed,
-            parse: { (text) throws(Refusal) -> Int in
+            parse: { (text) throws(InvalidSettingValue) -> Int in
                 guard let value = Int(text) else {
                     throw .bad("the value is not a whole number; allowed: \(allowed)")
                 }
@@ -70,7 +70,7 @@ extension SettingKind where Value == Int {
         let number = integer(range, allowed: "\(range.lowerBound)% … \(range.upperBound)%")
         return SettingKind(
             allowed: number.allowed,
-            parse: { (text) throws(Refusal) -> Int in
+            parse: { (text) throws(InvalidSettingValue) -> Int in
                 try number.parse(text.hasSuffix("%") ? text.dropLast().trimmed : text)
             },
             print: { "\($0)%" })
@@ -87,7 +87,7 @@ extension SettingKind where Value == String {
         let allowed = "letters, digits, '-', '_' and '.', at most 63 characters"
         return SettingKind(
             allowed: allowed,
-            parse: { (text) throws(Refusal) -> String in
+            parse: { (text) throws(InvalidSettingValue) -> String in
                 let fits = text.unicodeScalars.allSatisfy { scalar in
                     scalar.isASCII && (scalar.properties.isAlphabetic || ("0"..."9").contains(scalar))
                         || "-_.".unicodeScalars.contains(scalar)
@@ -96,7 +96,7 @@ extension SettingKind where Value == String {
                     throw .bad("the value is not a valid \(what); allowed: \(allowed)")
                 }
                 guard text.utf8.count <= 63 else {
-                    throw Refusal(
+                    throw InvalidSettingValue(
                         problem: "the name has \(text.utf8.count) characters; a \(what) has at most 63")
                 }
                 return text
@@ -121,7 +121,7 @@ extension SettingKind where Value == String {
         let file = path
         return SettingKind(
             allowed: "an absolute path that ends in .s.PGSQL.PORT",
-            parse: { (text) throws(Refusal) -> String in
+            parse: { (text) throws(InvalidSettingValue) -> String in
                 let path = try file.parse(text)
                 let name = path.split(separator: "/").last ?? ""
                 guard name.hasPrefix(".s.PGSQL."), UInt16(name.dropFirst(9)) != nil else {
@@ -135,7 +135,7 @@ extension SettingKind where Value == String {
     private static func path(atMost limit: Int, because reason: String) -> Self {
         SettingKind(
             allowed: "an absolute path",
-            parse: { (text) throws(Refusal) -> String in
+            parse: { (text) throws(InvalidSettingValue) -> String in
                 guard text.hasPrefix("/") else {
                     throw .bad("the value is not an absolute path; begin it with /")
                 }
@@ -145,7 +145,7 @@ extension SettingKind where Value == String {
                 guard text.utf8.count <= limit else {
                     let problem =
                         "the path is \(text.utf8.count) bytes long; the limit is \(limit), because \(reason)"
-                    throw Refusal(problem: problem)
+                    throw InvalidSettingValue(problem: problem)
                 }
                 return text.hasSuffix("/") ? String(text.dropLast()) : text
             },
@@ -156,7 +156,7 @@ extension SettingKind where Value == String {
     static var host: Self {
         SettingKind(
             allowed: "a host name or an IP address",
-            parse: { (text) throws(Refusal) -> String in
+            parse: { (text) throws(InvalidSettingValue) -> String in
                 guard PeerAddress.isHost(text) else {
                     throw .bad("the value must be a host name or an IP address, without a port")
                 }
@@ -170,7 +170,7 @@ extension SettingKind where Value == String {
     static var listenAddress: Self {
         SettingKind(
             allowed: "'*' (all, IPv4 and IPv6) or one IP address",
-            parse: { (text) throws(Refusal) -> String in
+            parse: { (text) throws(InvalidSettingValue) -> String in
                 guard text == "*" || PeerAddress.isNumeric(text) else {
                     throw .bad("the value is neither '*' nor an IP address")
                 }
@@ -183,7 +183,7 @@ extension SettingKind where Value == String {
     static var role: Self {
         SettingKind(
             allowed: "a role name of at most 63 bytes, not beginning with pg_",
-            parse: { (text) throws(Refusal) -> String in
+            parse: { (text) throws(InvalidSettingValue) -> String in
                 guard !text.isEmpty, text.utf8.count <= 63, !text.contains("\n") else {
                     throw .bad("a role name must be 1 to 63 bytes long")
                 }
@@ -202,13 +202,15 @@ extension SettingKind where Value: RawRepresentable & CaseIterable, Value.RawVal
         let allowed = names.joined(separator: ", ")
         return SettingKind(
             allowed: allowed,
-            parse: { (text) throws(Refusal) -> Value in
+            parse: { (text) throws(InvalidSettingValue) -> Value in
                 // As in postgresql.conf, case is ignored, and only a Boolean value may be abbreviated.
                 let truth =
-                    Set(names) == ["on", "off"] ? Boolean.read(text) : Boolean.words[text.lowercased()]
+                    Set(names) == ["on", "off"]
+                    ? BooleanParser.read(text) : BooleanParser.words[text.lowercased()]
                 guard let value = Value(rawValue: truth.map { $0 ? "on" : "off" } ?? text.lowercased()) else {
                     throw .bad(
-                        "the value must be one of \(allowed)\(Nearest.suggestion(for: text, among: names))")
+                        "the value must be one of \(allowed)\(SpellingSuggestion.suggestion(for: text, among: names))"
+                    )
                 }
                 return value
             },
@@ -217,7 +219,7 @@ extension SettingKind where Value: RawRepresentable & CaseIterable, Value.RawVal
 }
 
 /// Parses the spellings of a Boolean value that postgresql.conf allows.
-enum Boolean {
+enum BooleanParser {
     static let words = [
         "on": true, "true": true, "yes": true, "1": true, "off": false, "false": false, "no": false,
         "0": false,
@@ -235,7 +237,7 @@ extension SettingKind where Value == [PeerAddress] {
     static var peers: Self {
         SettingKind(
             allowed: "host, host:port, [IPv6]:port or dns:name, separated by commas",
-            parse: { (text) throws(Refusal) -> [PeerAddress] in try PeerAddress.list(text) },
+            parse: { (text) throws(InvalidSettingValue) -> [PeerAddress] in try PeerAddress.list(text) },
             print: { $0.map(\.description).joined(separator: ", ") })
     }
 }
@@ -247,7 +249,7 @@ extension SettingKind where Value == [String] {
         SettingKind(
             allowed: "a comma-separated list (each entry: \(one.allowed))"
                 + (most.map { " with at most \($0) entries" } ?? ""),
-            parse: { (text) throws(Refusal) -> [String] in
+            parse: { (text) throws(InvalidSettingValue) -> [String] in
                 var names: [String] = []
                 for part in text.split(separator: ",") where !part.trimmed.isEmpty {
                     names.append(try one.parse(part.trimmed))
@@ -262,14 +264,14 @@ extension SettingKind where Value == [String] {
 
     static var tags: Self {
         SettingKind(
-            allowed: Tag.allowed,
-            parse: { (text) throws(Refusal) -> [String] in try Tag.list(text) },
+            allowed: NodeTagParser.allowed,
+            parse: { (text) throws(InvalidSettingValue) -> [String] in try NodeTagParser.list(text) },
             print: { $0.joined(separator: ", ") })
     }
 }
 
-extension Refusal {
-    static func outside(_ allowed: String) -> Refusal {
-        Refusal(problem: "the value is out of range; allowed: \(allowed)")
+extension InvalidSettingValue {
+    static func outside(_ allowed: String) -> InvalidSettingValue {
+        InvalidSettingValue(problem: "the value is out of range; allowed: \(allowed)")
     }
 }

@@ -5,7 +5,7 @@
 /// are kept, because the file may be in any encoding.
 public struct SettingLine: Sendable {
     /// A syntax error in the line.
-    public enum Flaw: Equatable, Sendable {
+    public enum SyntaxError: Equatable, Sendable {
         case noKey, noValue, openQuote
         /// Unexpected text follows the value. The associated value is that text.
         case rest(String)
@@ -15,7 +15,7 @@ public struct SettingLine: Sendable {
     /// The parameter's name as it is written in the line; empty for a comment or a blank line.
     public let key: String
     public let valueBytes: [UInt8]
-    public private(set) var flaw: Flaw?
+    public private(set) var flaw: SyntaxError?
 
     /// The parameter's name in lower case; nil for a comment or a blank line.
     public var name: String? { key.isEmpty ? nil : key.lowercased() }

@@ -2,7 +2,7 @@
 /// SettingTable+Failover.swift.
 extension Setting {
     /// All settings of the agent, in the order in which the manual lists them.
-    public static let all = cluster + standby + node + ports + failover + roles + telling
+    public static let all = cluster + standby + node + ports + failover + roles + loggingAndHooks
 
     private static let cluster = [
         Setting(
@@ -152,7 +152,7 @@ extension Setting {
 
     private static let standby = [
         Setting(
-            "standby_source", \.standbySource, SettingKind<SourceAddress>.connectionString.orUnset,
+            "standby_source", \.standbySource, SettingKind<StandbySourceConninfo>.connectionString.orUnset,
             in: .cluster, change: .restart, example: "host=10.1.0.1,10.1.0.2 port=5432 user=replicator",
             help: """
                 The connection string of a primary outside this cluster. A cluster that is created with this \
@@ -434,7 +434,7 @@ extension Setting {
                 """),
     ]
 
-    private static let telling = [
+    private static let loggingAndHooks = [
         Setting(
             "log_format", \.logFormat, .choice, in: .telling, change: .reload,
             help: """

@@ -69,7 +69,7 @@ public enum SettingsManual {
             ("lease", timings.lease, "how long a primary may accept writes without a majority of the voters"),
             ("heartbeat", timings.heartbeat, "how often the leader (normally the primary) renews the lease"),
             (
-                "demotion", timings.demoteMargin,
+                "demotion", timings.shutdownMargin,
                 "if the lease is not renewed, the primary stops this long before the lease expires"
             ),
             ("kill", timings.killMargin, "matriarch-guard kills Postgres this long before the lease expires"),
@@ -91,7 +91,7 @@ public enum SettingsManual {
         ]
         for (name, time, meaning) in times {
             let label = name + String(repeating: " ", count: 22 - name.count)
-            let value = Quantity.text(time)
+            let value = UnitValueFormat.text(time)
             lines.append(
                 "  \(label)\(value)\(String(repeating: " ", count: max(1, 9 - value.count)))\(meaning)")
         }

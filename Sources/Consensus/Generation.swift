@@ -23,7 +23,7 @@ public struct Generation: Hashable, Comparable, Sendable {
     /// Returns the generation that follows this one when the member with `instance` (the ID of its state
     /// directory) starts it. The number includes a hash of `instance`, because the two sides of a partition
     /// may have different member lists, but never share an instance.
-    func next(begunBy instance: Instance) -> Generation {
+    func next(begunBy instance: StateDirectoryID) -> Generation {
         // The hash is FNV-1a, which gives the same result in every build.
         let mixed = instance.utf8.reduce(UInt64(0xcbf2_9ce4_8422_2325)) {
             ($0 ^ UInt64($1)) &* 0x100_0000_01b3

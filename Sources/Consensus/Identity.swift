@@ -24,7 +24,7 @@ public struct MemberID: Hashable, Comparable, Codable, Sendable, CustomStringCon
 ///
 /// The ID distinguishes two machines that use the same member name. A machine that has lost its state
 /// directory also gets a new ID.
-public typealias Instance = String
+public typealias StateDirectoryID = String
 
 /// A random number that is chosen at each start of an agent. It lets a voter distinguish a restarted or
 /// cloned candidate from the candidate that received its vote.
@@ -37,10 +37,10 @@ public typealias Term = UInt64
 /// the message.
 public struct Sender: Hashable, Sendable {
     public var member: MemberID
-    public var instance: Instance
+    public var instance: StateDirectoryID
     public var nonce: BootNonce
 
-    public init(member: MemberID, instance: Instance, nonce: BootNonce) {
+    public init(member: MemberID, instance: StateDirectoryID, nonce: BootNonce) {
         self.member = member
         self.instance = instance
         self.nonce = nonce

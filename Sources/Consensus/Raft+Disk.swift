@@ -1,6 +1,6 @@
 /// A summary of the persistent Raft state (`HardState`) as one write puts it on disk. `Raft.durable` holds
 /// the summary of the last completed write (protocol: What is on disk).
-public struct DurableMark: Hashable, Sendable {
+public struct DurableStateSummary: Hashable, Sendable {
     public var term: Term = 0
     public var accepted: Version = .none
     public var committed: Version = .none
@@ -17,7 +17,7 @@ public struct DurableMark: Hashable, Sendable {
 struct WriteQueue: Hashable, Sendable {
     struct Write: Hashable, Sendable {
         var token: UInt64
-        var mark: DurableMark
+        var mark: DurableStateSummary
     }
 
     /// The maximum number of pending writes that are tracked separately. Beyond this limit, a new write
@@ -25,7 +25,7 @@ struct WriteQueue: Hashable, Sendable {
     /// but never earlier.
     static let limit = 64
 
-    private(set) var known = DurableMark()
+    private(set) var known = DurableStateSummary()
     private(set) var pending: [Write] = []
     private var newest: UInt64 = 0
     /// Whether the persistent state has changed since the last write was requested.
@@ -34,9 +34,9 @@ struct WriteQueue: Hashable, Sendable {
     /// Whether every change of the persistent state is on disk.
     var isSettled: Bool { pending.isEmpty && !isStale }
 
-    mutating func start(at mark: DurableMark) { known = mark }
+    mutating func start(at mark: DurableStateSummary) { known = mark }
 
-    mutating func order(_ mark: DurableMark) -> UInt64 {
+    mutating func order(_ mark: DurableStateSummary) -> UInt64 {
         newest += 1
         isStale = false
         if pending.count == WriteQueue.limit { pending.removeLast() }
@@ -67,8 +67,8 @@ extension Raft {
     }
 
     /// A summary of the state that a write would put on disk if it were requested now.
-    var mark: DurableMark {
-        DurableMark(
+    var mark: DurableStateSummary {
+        DurableStateSummary(
             term: hard.term, accepted: register.accepted, committed: register.committed,
             votedNonce: hard.votedFor?.nonce, longestLease: register.longestLease)
     }

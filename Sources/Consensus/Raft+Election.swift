@@ -84,7 +84,7 @@ extension Raft {
 
     mutating func received(_ answer: VoteAnswer<Document>, from voter: Sender) {
         adoptIfHigher(answer.term)
-        if let newer = answer.newer, takeEntry(newer) { abandonCandidacy() }
+        if let newer = answer.newer, acceptIfNewer(newer) { abandonCandidacy() }
         learnCommit(answer.committed)
         guard case .candidate(var candidate) = role, isVoter(voter),
             answer.requestedTerm == candidate.term, answer.isPreVote == candidate.isPreVote,

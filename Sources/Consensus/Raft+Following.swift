@@ -5,7 +5,7 @@ extension Raft {
     mutating func receive(_ message: Message<Document>, from sender: Sender) {
         // A message under this member's own name comes from a second machine that uses the same name. The
         // connection layer already refuses such a peer, and its messages are ignored here as well.
-        guard sender.member != identity.member, meets(message, from: sender) else { return }
+        guard sender.member != identity.member, admitsByGeneration(message, from: sender) else { return }
         switch message {
         case .preVote(let request): answerPreVote(request, from: sender)
         case .vote(let request): answerVote(request, from: sender)
@@ -29,7 +29,7 @@ extension Raft {
         }
         guard follow(sender, append) else { return }
         givePromise(to: sender, lease: append.lease)
-        if let entry = append.entry { _ = takeEntry(entry) }
+        if let entry = append.entry { _ = acceptIfNewer(entry) }
         learnCommit(append.committed)
         send(answerTo: append.sequence, lease: append.lease, sender.member)
     }

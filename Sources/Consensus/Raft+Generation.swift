@@ -26,18 +26,19 @@ extension Raft {
 
     /// Whether this member has heard no leader for `timeoutForLeader`. It then assumes that there is no
     /// leader, and no majority that could elect one.
-    public var isForsaken: Bool { !isLeader && now - lastHeard >= timeoutForLeader }
+    public var hasLeaderTimedOut: Bool { !isLeader && now - lastHeard >= timeoutForLeader }
 
     /// Starts a new generation with `document`, without the consent of the previous voters.
     ///
     /// This member only accepts the document. The voters that the document lists must then elect a leader,
     /// which commits it.
     mutating func force(_ document: Document) {
-        guard isForsaken, register.accepted != .none else { return }
+        guard hasLeaderTimedOut, register.accepted != .none else { return }
         adopt(generation.next(begunBy: identity.instance).firstTerm)
         let version = Version(term: hard.term, index: register.accepted.index + 1)
         changeHard { $0.accepted = Entry(version: version, document: document) }
-        (olderLeader, lastOffer) = (nil, nil)
+        olderLeader = nil
+        lastOffer = nil
         campaign(notBefore: now + timings.heartbeat, spreadOver: timings.electionSpread)
     }
 
@@ -54,13 +55,13 @@ extension Raft {
     /// generation, which this member may adopt together with its term.
     ///
     /// - Returns: Whether the caller should process the message normally.
-    mutating func meets(_ message: Message<Document>, from sender: Sender) -> Bool {
+    mutating func admitsByGeneration(_ message: Message<Document>, from sender: Sender) -> Bool {
         if isOfThisGeneration(message) { return true }
         if Generation(of: message.term) < generation {
             tellGeneration(to: sender, after: message)
             return false
         }
-        return adoptsGeneration(of: message, isForsaken: isForsaken)
+        return adoptsGeneration(of: message, isForsaken: hasLeaderTimedOut)
     }
 
     /// Whether this member should join the later generation from which `message` comes.
@@ -94,7 +95,7 @@ extension Raft {
     /// The leader of the generation that this member left, if leaving turned out to be unnecessary, and
     /// otherwise nil. Leaving was unnecessary if this member knows of no vote in the new generation, and the
     /// old leader's continued heartbeats show that it still has a majority.
-    public var leaderLeftInVain: MemberID? {
+    public var survivingOlderLeader: MemberID? {
         guard !isGenerationCommitted, hard.term == generation.firstTerm, let olderLeader,
             now - olderLeader.last < timings.promise,
             olderLeader.last - olderLeader.since >= timings.promise * 2

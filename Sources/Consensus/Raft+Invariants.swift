@@ -1,6 +1,6 @@
 /// The Raft values that must never decrease. `checkInvariants` compares them after each step with their
 /// values after the previous step.
-struct Floor: Hashable, Sendable {
+struct MonotonicRaftState: Hashable, Sendable {
     var term: Term
     var accepted: Version
     var committed: Version
@@ -8,7 +8,8 @@ struct Floor: Hashable, Sendable {
 
 extension Raft {
     mutating func checkInvariants() {
-        let reached = Floor(term: hard.term, accepted: register.accepted, committed: register.committed)
+        let reached = MonotonicRaftState(
+            term: hard.term, accepted: register.accepted, committed: register.committed)
         invariant(
             reached.term >= floor.term,
             "the Raft term went back from \(floor.term) to \(reached.term)")

@@ -9,7 +9,7 @@ extension Raft {
     mutating func becomeLeader() {
         guard let accepted = hard.accepted else { return }
         resumeFrom = nil
-        role = .leader(Leader(judgedFrom: now, nextRound: now))
+        role = .leader(Leader(quorumCheckStart: now, nextRound: now))
         effects.append(.becameLeader(hard.term))
         // A leader commits only entries of its own term, because an older entry can still be overruled even
         // if a majority has stored it. So the new leader proposes its accepted document again in the new
@@ -50,7 +50,7 @@ extension Raft {
     ///   Most such rounds skip the up-to-date members that have no vote, which may be far away.
     mutating func startRound(isHeartbeat: Bool = false) {
         guard case .leader(var leader) = role else { return }
-        let round = Round(
+        let round = AppendRound(
             sequence: leader.newestSequence + 1, sentAt: now, lease: timings.lease)
         leader.remember(round)
         // After the lease duration was increased, keep the faster heartbeat of the shorter lease until a
@@ -105,7 +105,7 @@ extension Raft {
     /// promises do. The end of the lease never moves back.
     mutating func extendLease() {
         guard case .leader(var leader) = role, let voters = register.voters else { return }
-        func promised(_ member: MemberID) -> Round? {
+        func promised(_ member: MemberID) -> AppendRound? {
             if member == identity.member { return leader.ownRound }
             return leader.place(of: member).flatMap { leader.peers[$0].promised }
         }
@@ -155,11 +155,11 @@ extension Raft {
     /// the last acknowledged round. A leader that can send but not receive would otherwise block elections,
     /// because members that hear a leader elect no other.
     private func quorumDeadline(_ leader: Leader) -> Instant {
-        max(leader.leaseSentAt ?? leader.judgedFrom, leader.judgedFrom) + timings.lease
+        max(leader.leaseSentAt ?? leader.quorumCheckStart, leader.quorumCheckStart) + timings.lease
     }
 
     mutating func stepDown(_ reason: StepDownReason) {
-        if isLeader { leaveOffice(hard.term, reason) }
+        if isLeader { leaveLeaderRole(hard.term, reason) }
     }
 
     /// Turns the leader into a follower, and schedules its next campaign.
@@ -167,7 +167,7 @@ extension Raft {
     /// A leader that lost its majority campaigns again soon, because the promises that the other members gave
     /// to it do not stop them from re-electing it. After any other reason, it waits so that the other members
     /// can campaign first.
-    mutating func leaveOffice(_ term: Term, _ reason: StepDownReason) {
+    mutating func leaveLeaderRole(_ term: Term, _ reason: StepDownReason) {
         withdrawAnnouncement()
         role = .follower(Follower(campaignFrom: now))
         refreshTimings()
@@ -233,11 +233,11 @@ extension Raft {
         guard refusal(to: document) == nil, case .leader(var leader) = role, let lease = register.lease
         else { return }
         guard document.lease < lease else { return put(document) }
-        var announcement = Announcement(
+        var announcement = PendingLeaseReduction(
             lease: document.lease, proposeAt: now + Timings.promise(of: lease))
         if let known = leader.announcement, known.lease == announcement.lease { announcement = known }
         leader.announcement = announcement
-        leader.judgedFrom = now
+        leader.quorumCheckStart = now
         role = .leader(leader)
         announced = document
         refreshTimings()

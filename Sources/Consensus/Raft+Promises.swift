@@ -19,7 +19,7 @@ extension Raft {
                 self.promise?.term = hard.term
             }
         }
-        if !remembersBoot && mayHavePromised || decidesForOthersAlone {
+        if !remembersBoot && mayHavePromised || isSoleVoterWithLearners {
             bootWaitEnd = now + Timings.promise(of: register.longestLease)
         }
         restartElectionClock()
@@ -28,7 +28,7 @@ extension Raft {
     /// Ends the boot wait early, after a roll call of the other members has proved that no lease is held. The
     /// first campaign is delayed briefly, so that the other members can finish their own roll calls.
     mutating func endBootWait() {
-        guard isBootWaiting, promise == nil, !decidesForOthersAlone else { return }
+        guard isBootWaiting, promise == nil, !isSoleVoterWithLearners else { return }
         bootWaitEnd = now
         campaign(notBefore: now + timings.rankStep / 4, spreadOver: timings.rankStep / 2)
     }
@@ -54,7 +54,7 @@ extension Raft {
     /// vote, so an election would not reveal that it started from an outdated state, such as a restored
     /// snapshot. It therefore waits after each start, and meanwhile sends its document to the other members
     /// so that they can object.
-    var decidesForOthersAlone: Bool { isSoleVoter && !others.isEmpty }
+    var isSoleVoterWithLearners: Bool { isSoleVoter && !others.isEmpty }
 
     /// Schedules this member's first campaign, measured from now, as if the agent had just started.
     mutating func restartElectionClock() {
@@ -113,7 +113,7 @@ extension Raft {
         return promise.until
     }
 
-    mutating func guardChanged(_ standing: GuardStanding) {
+    mutating func guardChanged(_ standing: GuardArmingState) {
         self.standing = standing
         if standing == .disarmed { resumeFrom = nil }
     }

@@ -23,7 +23,7 @@ extension Raft {
             role = .follower(Follower(campaignFrom: now))
             campaign(notBefore: now + timings.rankStep, spreadOver: timings.electionSpread)
         case .leader:
-            leaveOffice(old, .higherTerm)
+            leaveLeaderRole(old, .higherTerm)
         }
     }
 
@@ -32,7 +32,7 @@ extension Raft {
     ///
     /// This is as safe as receiving a delayed append, because an entry counts toward a commit only when it is
     /// acknowledged to the leader of the entry's term.
-    mutating func takeEntry(_ entry: Entry<Document>) -> Bool {
+    mutating func acceptIfNewer(_ entry: Entry<Document>) -> Bool {
         guard entry.version > register.accepted, entry.version.term <= hard.term else { return false }
         changeHard { $0.accepted = entry }
         return true
@@ -62,7 +62,7 @@ extension Raft {
     /// register is empty or there are no other members.
     var offerAt: Instant? {
         guard register.lease != nil, !others.isEmpty else { return nil }
-        let first = isBootWaiting && decidesForOthersAlone ? lastHeard : lastHeard + timings.promise
+        let first = isBootWaiting && isSoleVoterWithLearners ? lastHeard : lastHeard + timings.promise
         guard let lastOffer else { return first }
         return max(first, lastOffer + timings.heartbeat)
     }
@@ -91,7 +91,7 @@ extension Raft {
     /// a large cluster, only the voters exchange offers at first. Offers from or to non-voters start one
     /// `timings.promise` later, by which time most elections have finished.
     private func offerRecipients(_ voters: Voters) -> [MemberID] {
-        if others.count <= Self.fewMembers || isBootWaiting && decidesForOthersAlone { return others }
+        if others.count <= Self.fewMembers || isBootWaiting && isSoleVoterWithLearners { return others }
         let (isVoter, isLate) = (voters.contains(identity.member), now - lastHeard >= timings.promise * 2)
         return others.enumerated().filter { place, member in
             isVoter && voters.contains(member) || isLate && (place + offerRound) % Self.offerTurns == 0
@@ -101,7 +101,7 @@ extension Raft {
     mutating func receivedOffer(_ term: Term, _ entry: Entry<Document>, committed: Version) {
         adoptIfHigher(term)
         if case .candidate = role { return }  // A candidate's voters must not change during the count.
-        _ = takeEntry(entry)
+        _ = acceptIfNewer(entry)
         learnCommit(committed)
     }
 }

@@ -12,7 +12,7 @@ extension Raft {
         let term = hard.term
         let receivers = others
         releasedTerm = term
-        leaveOffice(term, .released)
+        leaveLeaderRole(term, .released)
         for member in receivers { effects.append(.send(.release(term: term), to: member)) }
         if let target, receivers.contains(target) {
             effects.append(.send(.timeoutNow(TimeoutNow(term: term)), to: target))

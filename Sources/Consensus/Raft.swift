@@ -19,8 +19,8 @@ public struct Raft<Document: RegisterDocument>: Sendable {
         case received(Message<Document>, from: Sender)
         /// The write with this token, and every earlier write, is on disk.
         case persisted(PersistToken)
-        case guardChanged(GuardStanding)
-        case fitnessChanged(Fitness)
+        case guardChanged(GuardArmingState)
+        case fitnessChanged(LeaderEligibility)
         /// Asks this member to campaign as soon as the protocol allows. A restarted agent sends this event
         /// when it finds its guard still armed, which means that its primary is still running. The request is
         /// dropped when this member hears a leader or learns that the guard is disarmed.
@@ -103,8 +103,8 @@ public struct Raft<Document: RegisterDocument>: Sendable {
     public internal(set) var timings: Timings
 
     var writes = WriteQueue()
-    var standing = GuardStanding.unknown
-    var fitness = Fitness.unfit
+    var standing = GuardArmingState.unknown
+    var fitness = LeaderEligibility.unfit
     /// The earliest time of the next campaign that `.resume` asked for. It is nil before that event, and
     /// again once this member hears a leader, becomes the leader, or learns that its guard is disarmed.
     var resumeFrom: Instant?
@@ -126,7 +126,7 @@ public struct Raft<Document: RegisterDocument>: Sendable {
     /// The effects that the current step has produced so far. The array is empty between steps.
     var effects: [Effect] = []
     private let heartbeat: Duration?
-    var floor: Floor
+    var floor: MonotonicRaftState
 
     /// Creates a follower from the state that an earlier run of the agent left behind.
     ///
@@ -150,9 +150,10 @@ public struct Raft<Document: RegisterDocument>: Sendable {
         lastHeard = now
         timings = Timings(
             lease: hard.accepted?.document.lease ?? Raft.leaseBeforeDocument, heartbeat: heartbeat
-        ).bearable()
+        ).withCappedHeartbeat()
         role = .follower(Follower(campaignFrom: now))
-        floor = Floor(term: hard.term, accepted: hard.acceptedVersion, committed: hard.committedVersion)
+        floor = MonotonicRaftState(
+            term: hard.term, accepted: hard.acceptedVersion, committed: hard.committedVersion)
         bootWaitEnd = now
         viewRegister()
         writes.start(at: mark)
@@ -229,7 +230,9 @@ public struct Raft<Document: RegisterDocument>: Sendable {
     /// register, the role or the leader's announcement of a shorter lease.
     mutating func refreshTimings() {
         guard let lease = actingLease ?? register.lease else { return }
-        if timings.lease != lease { timings = Timings(lease: lease, heartbeat: heartbeat).bearable() }
+        if timings.lease != lease {
+            timings = Timings(lease: lease, heartbeat: heartbeat).withCappedHeartbeat()
+        }
     }
 }
 
@@ -243,7 +246,7 @@ extension Raft {
     /// report that its state is outdated.
     public var isBootWaiting: Bool { bootWaitEnd > now }
     /// The part of `hard` that is known to be on disk.
-    public var durable: DurableMark { writes.known }
+    public var durable: DurableStateSummary { writes.known }
     private mutating func noteRole() {
         switch role {
         case .follower(let follower): (isLeader, leader) = (false, follower.leader?.member)
@@ -275,7 +278,7 @@ extension Raft {
         guard let end = leaseEnd, let sentAt = leaseSentAt, end - sentAt < timings.lease else {
             return timings
         }
-        return Timings(lease: end - sentAt, heartbeat: heartbeat).bearable()
+        return Timings(lease: end - sentAt, heartbeat: heartbeat).withCappedHeartbeat()
     }
 
     var leaderState: Leader? {

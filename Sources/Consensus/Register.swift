@@ -14,7 +14,7 @@ public protocol RegisterDocument: Hashable, Codable, Sendable {
     var primaryMember: MemberID? { get }
     /// Returns the instance (the ID of the state directory) that the document records for `member`, or nil if
     /// the document does not list the member. Votes from any other instance do not count.
-    func instance(of member: MemberID) -> Instance?
+    func instance(of member: MemberID) -> StateDirectoryID?
 }
 
 /// The position of an entry in the register's history. Versions are ordered by term first, and then by index.
@@ -73,7 +73,7 @@ public struct HardState<Document: RegisterDocument>: Hashable, Codable, Sendable
 /// reboot of the machine.
 public struct Promise: Hashable, Codable, Sendable {
     public var leader: MemberID
-    public var instance: Instance
+    public var instance: StateDirectoryID
     public var term: Term
     public var until: Instant
 }

@@ -6,9 +6,9 @@
 struct RegisterView: Hashable, Sendable {
     /// A member that the accepted document lists, with the instance (the ID of the state directory) that the
     /// document records for it.
-    struct Seat: Hashable, Sendable {
+    struct ListedMember: Hashable, Sendable {
         var member: MemberID
-        var instance: Instance?
+        var instance: StateDirectoryID?
     }
 
     var accepted = Version.none
@@ -20,13 +20,13 @@ struct RegisterView: Hashable, Sendable {
     /// (protocol: Voter changes). The value is nil while the register is empty.
     var voters: Voters?
     /// All members that receive the document or have a vote, sorted by name.
-    var seats: [Seat] = []
+    var seats: [ListedMember] = []
 
     /// The longer of the lease durations in the accepted and the committed document. A promise not to elect
     /// another leader must outlast this duration, and so must the wait before voting after a reboot.
     var longestLease: Duration { max(lease ?? .zero, committedLease ?? .zero) }
 
-    func instance(of member: MemberID) -> Instance? {
+    func instance(of member: MemberID) -> StateDirectoryID? {
         seats.first { $0.member == member }?.instance
     }
 
@@ -40,7 +40,7 @@ struct RegisterView: Hashable, Sendable {
         committedLease = hard.committed?.document.lease
         voters = accepted.document.voters
         seats = Voters(accepted.document.recipients + accepted.document.voters.all).current.map {
-            Seat(member: $0, instance: accepted.document.instance(of: $0))
+            ListedMember(member: $0, instance: accepted.document.instance(of: $0))
         }
     }
 }

@@ -13,7 +13,7 @@ public enum RaftRole: Hashable, Sendable {
         public internal(set) var leader: Sender?
         /// The newest round of appends that this follower has received from the leader. When an entry reaches
         /// the disk later, the follower acknowledges the entry by answering this round again.
-        var heard: Heard?
+        var heard: ReceivedAppend?
         /// The earliest time at which this follower may campaign, including the random delay. The delay for
         /// its rank among the possible candidates is added to this time.
         var campaignFrom: Instant
@@ -21,7 +21,7 @@ public enum RaftRole: Hashable, Sendable {
         var isHandedOver = false
 
         /// The sequence number and the lease duration of an append that a follower received.
-        struct Heard: Hashable, Sendable {
+        struct ReceivedAppend: Hashable, Sendable {
             var sequence: UInt64
             var lease: Duration
         }
@@ -47,19 +47,19 @@ public enum RaftRole: Hashable, Sendable {
     public struct Leader: Hashable, Sendable {
         /// The earliest time from which the leader measures how long it has been without a majority. It is
         /// the time of the election, or of the last change to a shorter lease.
-        var judgedFrom: Instant
+        var quorumCheckStart: Instant
         public internal(set) var leaseSentAt: Instant?
         public internal(set) var leaseEnd: Instant?
         /// The leader's view of all other members that receive the replicated document, sorted by name.
         var peers: [Peer] = []
         var newestSequence: UInt64 = 0
         /// The most recent rounds, oldest first. Their sequence numbers are consecutive.
-        var rounds: [Round] = []
+        var rounds: [AppendRound] = []
         /// The newest round for which the leader's own promise counts toward its lease, or nil if there is
         /// none. A promise is a member's commitment not to help elect another leader for a while.
-        var ownRound: Round?
+        var ownRound: AppendRound?
         var nextRound: Instant
-        var announcement: Announcement?
+        var announcement: PendingLeaseReduction?
 
         /// The maximum number of rounds that the leader remembers. If it sends more rounds within one lease,
         /// it does not count answers to the oldest ones toward the lease.
@@ -69,7 +69,7 @@ public enum RaftRole: Hashable, Sendable {
     }
 
     /// One broadcast of append messages from the leader to the other members.
-    struct Round: Hashable, Sendable {
+    struct AppendRound: Hashable, Sendable {
         var sequence: UInt64
         var sentAt: Instant
         /// The lease duration that this round's append messages carried.
@@ -81,7 +81,7 @@ public enum RaftRole: Hashable, Sendable {
     /// The leader's record of what one other member has stored and acknowledged.
     struct Peer: Hashable, Sendable {
         var member: MemberID
-        var instance: Instance?
+        var instance: StateDirectoryID?
         /// The version that the member has on disk according to its newest answer, or nil before its first
         /// answer.
         var stored: Version?
@@ -89,7 +89,7 @@ public enum RaftRole: Hashable, Sendable {
         var answered: UInt64 = 0
         /// The newest round that the member answered with a promise that covers the round's whole lease, or
         /// nil if there is none.
-        var promised: Round?
+        var promised: AppendRound?
         /// The time from sending a round to receiving the member's answer, or nil before the first
         /// measurement. The value follows the fastest recent answers, because some answers are delayed by the
         /// member's disk.
@@ -99,7 +99,7 @@ public enum RaftRole: Hashable, Sendable {
     /// A pending change to a shorter lease duration. The leader already uses the shorter lease, but proposes
     /// the document that contains it only at `proposeAt`, when all promises for the longer lease have
     /// expired.
-    struct Announcement: Hashable, Sendable {
+    struct PendingLeaseReduction: Hashable, Sendable {
         var lease: Duration
         var proposeAt: Instant
     }
@@ -110,15 +110,15 @@ extension Raft {
     typealias Follower = RaftRole.Follower
     typealias Candidate = RaftRole.Candidate
     typealias Leader = RaftRole.Leader
-    typealias Round = RaftRole.Round
+    typealias AppendRound = RaftRole.AppendRound
     typealias Peer = RaftRole.Peer
-    typealias Announcement = RaftRole.Announcement
+    typealias PendingLeaseReduction = RaftRole.PendingLeaseReduction
 }
 
 extension RaftRole.Leader {
     /// Records a new round. Forgets the rounds whose lease has expired, because an answer to them can no
     /// longer extend the lease, and the oldest rounds beyond `roundLimit`.
-    mutating func remember(_ round: RaftRole.Round) {
+    mutating func remember(_ round: RaftRole.AppendRound) {
         while let first = rounds.first, first.leaseEnd <= round.sentAt || rounds.count >= Self.roundLimit {
             rounds.removeFirst()
         }
@@ -126,7 +126,7 @@ extension RaftRole.Leader {
         rounds.append(round)
     }
 
-    func round(_ sequence: UInt64) -> RaftRole.Round? {
+    func round(_ sequence: UInt64) -> RaftRole.AppendRound? {
         guard let first = rounds.first, sequence >= first.sequence else { return nil }
         let place = Int(sequence - first.sequence)
         return place < rounds.count ? rounds[place] : nil
@@ -137,7 +137,7 @@ extension RaftRole.Leader {
     /// Counts the leader's own promise for the newest round, but only if a lease at least as long as the
     /// round's is on disk. The wait after a reboot derives from the lease on disk, so otherwise this member
     /// could reboot and vote while the round's lease is still running.
-    mutating func coverOwnRound(_ durable: DurableMark) {
+    mutating func coverOwnRound(_ durable: DurableStateSummary) {
         guard let newest = rounds.last, durable.longestLease >= newest.lease else { return }
         ownRound = newest
     }

@@ -3,7 +3,7 @@
 ///
 /// A member grants a vote only if its guard is known to be disarmed, so that it never helps to elect another
 /// leader while its own Postgres may accept writes (protocol: Promises).
-public enum GuardStanding: Hashable, Sendable {
+public enum GuardArmingState: Hashable, Sendable {
     case unknown
     case disarmed
     case armed(epoch: Term)
@@ -11,7 +11,7 @@ public enum GuardStanding: Hashable, Sendable {
 
 /// Whether this member may campaign for leadership, and how soon. The `Supervision` module computes the
 /// value.
-public struct Fitness: Hashable, Sendable {
+public struct LeaderEligibility: Hashable, Sendable {
     public var mayLead: Bool
     /// The number of members that are better candidates than this one. Each of them delays this member's
     /// campaign by one `Timings.rankStep`.
@@ -22,5 +22,5 @@ public struct Fitness: Hashable, Sendable {
         self.rank = rank
     }
 
-    public static let unfit = Fitness(mayLead: false, rank: 0)
+    public static let unfit = LeaderEligibility(mayLead: false, rank: 0)
 }

@@ -15,7 +15,7 @@ public struct Timings: Hashable, Sendable {
     /// to wake up, kill the processes and reap them.
     public let killMargin: Duration
     /// How long before the lease expires a leader without a majority starts a fast shutdown of Postgres.
-    public let demoteMargin: Duration
+    public let shutdownMargin: Duration
     /// The period over which candidates spread their first election attempts, so that the attempts rarely
     /// collide.
     public let electionSpread: Duration
@@ -46,7 +46,7 @@ public struct Timings: Hashable, Sendable {
         self.heartbeat = heartbeat ?? lease.scaled(by: 0.1)
         promise = Timings.promise(of: lease)
         killMargin = lease.scaled(by: 0.15).clamped(to: .milliseconds(300)...(.milliseconds(750)))
-        demoteMargin = lease.scaled(by: 0.4).clamped(to: (killMargin + .milliseconds(250))...(.seconds(2)))
+        shutdownMargin = lease.scaled(by: 0.4).clamped(to: (killMargin + .milliseconds(250))...(.seconds(2)))
         electionSpread = lease.scaled(by: 0.2)
         rankStep = lease.scaled(by: 0.04)
         freezeTimeout = .seconds(2)
@@ -66,18 +66,18 @@ public struct Timings: Hashable, Sendable {
     /// The longest heartbeat interval that this lease allows. With a longer interval, the lease could run out
     /// before the answers arrive.
     public var longestHeartbeat: Duration {
-        max(lease.scaled(by: 0.1), (lease - demoteMargin - Timings.leastRoundTrip) / 3)
+        max(lease.scaled(by: 0.1), (lease - shutdownMargin - Timings.leastRoundTrip) / 3)
     }
 
     /// Returns these timings with the heartbeat interval capped at `longestHeartbeat`. The cap is needed
     /// because a node's heartbeat setting may have been chosen for a longer lease than the cluster's current
     /// one.
-    func bearable() -> Timings {
+    func withCappedHeartbeat() -> Timings {
         heartbeat <= longestHeartbeat ? self : Timings(lease: lease, heartbeat: longestHeartbeat)
     }
 
     /// How long a leader has to shut Postgres down before the guard starts to kill it.
-    public var timeToStop: Duration { demoteMargin - killMargin }
+    public var timeToStop: Duration { shutdownMargin - killMargin }
 
     /// How long the guard may take to suspend a primary. The rest of `killMargin` is reserved for killing
     /// Postgres if the suspension fails.
@@ -85,7 +85,7 @@ public struct Timings: Hashable, Sendable {
 
     /// The longest round-trip time to a voter at which the leader can lose three heartbeats and still keep
     /// its primary running.
-    public var roundTripBudget: Duration { lease - demoteMargin - heartbeat * 3 }
+    public var roundTripBudget: Duration { lease - shutdownMargin - heartbeat * 3 }
 
     /// The time that an agent has to restart without losing its running primary. Four network round trips and
     /// two disk syncs after the restart must also fit into this time.

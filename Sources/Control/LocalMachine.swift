@@ -6,8 +6,8 @@ import Platform
 /// configuration files. The agent and the `matriarch` program both use this type, so that they arrive at the
 /// same settings.
 public enum LocalMachine {
-    public static var facts: Machine {
-        Machine(
+    public static var facts: HostEnvironment {
+        HostEnvironment(
             hostName: HostName.current, addresses: [Sockets.firstOutsideAddress()?.host].compactMap(\.self),
             postgresBinDirectories: servers(in: "/usr"), environment: ChildProcess.ownEnvironment)
     }
@@ -31,22 +31,24 @@ public enum LocalMachine {
     private static let mostSettingsBytes = 1 << 20
 
     /// The functions with which the configuration parser reads files and lists directories on this machine.
-    public static var files: ConfigurationFiles {
-        ConfigurationFiles(
+    public static var files: ConfigurationFileAccess {
+        ConfigurationFileAccess(
             bytes: { path in
-                looked { () throws(SystemError) in
+                classifyingFileErrors { () throws(SystemError) in
                     try Files.readAll(path, limit: mostSettingsBytes)
                 }
             },
-            names: { directory in looked { () throws(SystemError) in try Files.list(directory) } })
+            names: { directory in
+                classifyingFileErrors { () throws(SystemError) in try Files.list(directory) }
+            })
     }
 
     /// Runs the file operation `look` and classifies its error. Only ENOENT counts as a missing file. Any
     /// other error, such as a denied permission, is reported as unreadable, so that the caller does not
     /// silently continue without the file's settings.
-    private static func looked<Found>(
+    private static func classifyingFileErrors<Found>(
         _ look: () throws(SystemError) -> Found
-    ) -> Result<Found, ConfigurationFiles.Failure> {
+    ) -> Result<Found, ConfigurationFileAccess.Failure> {
         do { return .success(try look()) } catch {
             return .failure(error.code == ENOENT ? .missing : .unreadable("\(error)"))
         }

@@ -3,7 +3,7 @@ internal import Supervision
 
 /// The table of all endpoints on the agent's HTTP port (5500 by default). All endpoints are read-only.
 enum Endpoints {
-    static let all = checks + documents + LogPlace.endpoints
+    static let all = checks + documents + LSNEndpoints.endpoints
 
     /// The health checks for load balancers. They have the same paths and meanings as in Patroni, but some
     /// are stricter. For example, `/primary` returns 200 only if a write would succeed right now.
@@ -14,7 +14,7 @@ enum Endpoints {
         check("/standby-leader", "/standby_leader", "200 on the leader of a standby cluster") {
             $0.isStandbyLeader
         },
-        check("/replica", "200 on a standby; optional filters: \(narrowing)") { $0.isReplica },
+        check("/replica", "200 on a standby; optional filters: \(replicaFilterHelp)") { $0.isReplica },
         check("/read-only", "200 if /primary, /standby-leader or /replica returns 200") {
             $0.isWritable || $0.isStandbyLeader || $0.isReplica
         },
@@ -43,18 +43,18 @@ enum Endpoints {
         ) { $0.isReady },
     ]
 
-    private static let narrowing = "lag=SIZE, replication_state=WORD, tag_NAME=VALUE"
+    private static let replicaFilterHelp = "lag=SIZE, replication_state=WORD, tag_NAME=VALUE"
 
     private static let documents: [HTTPEndpoint] = [
         HTTPEndpoint("/patroni", summary: "the status of this node, in Patroni's format") { report, request in
-            .json(200, PatroniDocuments.node(report, request.now))
+            .json(200, PatroniResponses.node(report, request.now))
         },
         HTTPEndpoint("/cluster", summary: "the status of all members, in Patroni's format") {
             report, request in
-            .json(200, encode(PatroniDocuments.cluster(report, request.now)))
+            .json(200, encode(PatroniResponses.cluster(report, request.now)))
         },
         HTTPEndpoint("/history", summary: "the timeline history, in Patroni's format") { report, _ in
-            .json(200, encode(PatroniDocuments.history(report)))
+            .json(200, encode(PatroniResponses.history(report)))
         },
         HTTPEndpoint("/config", summary: "the cluster-wide settings, in Patroni's format") { report, _ in
             report.config().map { .json(200, encode($0)) }
@@ -84,7 +84,7 @@ enum Endpoints {
             .json(200, encode(report.events.map(AnyEvent.init)))
         },
         HTTPEndpoint("/metrics", summary: "metrics for Prometheus", answer: metrics),
-        HTTPEndpoint("/ui", summary: "the status page", answer: Page.response),
+        HTTPEndpoint("/ui", summary: "the status page", answer: StatusPage.response),
         HTTPEndpoint("/ui/style.css", summary: "the style sheet of the status page") { _, _ in
             HTTPResponse(status: 200, type: "text/css; charset=utf-8", body: PackageResources.style_css)
         },
@@ -113,26 +113,26 @@ enum Endpoints {
     ) -> HTTPEndpoint {
         HTTPEndpoint(paths: Array(words.dropLast()), summary: words.last ?? "") { report, request in
             let isPassing = passes(HealthCheck(report: report, request: request))
-            return .json(isPassing ? 200 : 503, PatroniDocuments.node(report, request.now))
+            return .json(isPassing ? 200 : 503, PatroniResponses.node(report, request.now))
         }
     }
 
-    private static func status(_ report: HTTPReport, _ request: HTTPRequest) -> HTTPResponse {
+    private static func status(_ report: AgentStateSnapshot, _ request: HTTPRequest) -> HTTPResponse {
         var status = report.status
         status.writable = status.writable && request.now < min(report.validUntil, report.statusWritableUntil)
-        return .json(200, encode(DatedStatus(status)))
+        return .json(200, encode(StatusReportJSON(status)))
     }
 
-    private static func metrics(_ report: HTTPReport, _ request: HTTPRequest) -> HTTPResponse {
-        let scrape = Scrape(report: report, now: request.now, process: .now())
-        var text = Exposition()
+    private static func metrics(_ report: AgentStateSnapshot, _ request: HTTPRequest) -> HTTPResponse {
+        let scrape = MetricsScrapeInput(report: report, now: request.now, process: .now())
+        var text = PrometheusTextBuilder()
         for metric in Metric.all { text.add(metric, scrape) }
         if let statistics = scrape.statistics { text.add(statistics.scrape()) }
         return HTTPResponse(status: 200, type: "text/plain; version=0.0.4; charset=utf-8", body: text.bytes)
     }
 
     private struct AnyEvent: Encodable {
-        let event: any ShownEvent
+        let event: any DisplayableEvent
         func encode(to encoder: any Encoder) throws { try event.encode(to: encoder) }
     }
 

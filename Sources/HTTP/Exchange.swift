@@ -29,16 +29,16 @@ struct HTTPResponse: Equatable {
 struct HTTPEndpoint: Sendable {
     let paths: [String]
     let summary: String
-    let answer: @Sendable (HTTPReport, HTTPRequest) -> HTTPResponse
+    let answer: @Sendable (AgentStateSnapshot, HTTPRequest) -> HTTPResponse
     /// For an endpoint that must query Postgres, the function that turns the request into an LSN query. It is
-    /// nil for endpoints that are answered from the agent's latest `HTTPReport`.
-    var question: (@Sendable (HTTPRequest) throws(BadRequest) -> LogQuestion)?
+    /// nil for endpoints that are answered from the agent's latest `AgentStateSnapshot`.
+    var question: (@Sendable (HTTPRequest) throws(BadRequest) -> LSNRequest)?
 }
 
 extension HTTPEndpoint {
     init(
         _ path: String, summary: String,
-        question: @escaping @Sendable (HTTPRequest) throws(BadRequest) -> LogQuestion
+        question: @escaping @Sendable (HTTPRequest) throws(BadRequest) -> LSNRequest
     ) {
         self.init(path, summary: summary) { _, _ in
             .text(503, "this node does not run Postgres, so it has no LSN\n")
@@ -48,7 +48,7 @@ extension HTTPEndpoint {
 
     init(
         _ path: String, summary: String,
-        answer: @escaping @Sendable (HTTPReport, HTTPRequest) -> HTTPResponse
+        answer: @escaping @Sendable (AgentStateSnapshot, HTTPRequest) -> HTTPResponse
     ) {
         self.init(paths: [path], summary: summary, answer: answer)
     }

@@ -3,7 +3,7 @@ internal import Glibc
 internal import Platform
 
 /// The agent's HTTP server for health checks, status and metrics (port 5500 by default). It runs on its own
-/// threads, and answers from the latest `HTTPReport` in memory.
+/// threads, and answers from the latest `AgentStateSnapshot` in memory.
 ///
 /// A client can never block the agent's control thread, because that thread only publishes the reports.
 public final class HTTPServer {
@@ -34,11 +34,11 @@ public final class HTTPServer {
     /// The state that is passed to libmicrohttpd's C callbacks. It must stay alive as long as the
     /// libmicrohttpd servers run.
     private final class Context: Sendable {
-        let report: @Sendable () -> HTTPReport
-        let log: LogSource?
-        let held = HeldRequests(limit: HTTPServer.waitingLimit)
+        let report: @Sendable () -> AgentStateSnapshot
+        let log: LSNRequestHandler?
+        let held = SuspendedHTTPRequests(limit: HTTPServer.waitingLimit)
 
-        init(report: @escaping @Sendable () -> HTTPReport, log: LogSource?) {
+        init(report: @escaping @Sendable () -> AgentStateSnapshot, log: LSNRequestHandler?) {
             self.report = report
             self.log = log
         }
@@ -66,8 +66,9 @@ public final class HTTPServer {
     ///   - log: Answers requests for LSNs. It is called on the server's threads, and must not block.
     ///   - report: Returns the latest report. It is called on the server's threads, and must not block.
     public init(
-        listen: String, port: UInt16, inherited: [Int32] = [], isPaused: Bool = false, log: LogSource? = nil,
-        report: @escaping @Sendable () -> HTTPReport
+        listen: String, port: UInt16, inherited: [Int32] = [], isPaused: Bool = false,
+        log: LSNRequestHandler? = nil,
+        report: @escaping @Sendable () -> AgentStateSnapshot
     ) throws(StartError) {
         context = Context(report: report, log: log)
         self.port = port
@@ -157,7 +158,7 @@ public final class HTTPServer {
             HTTPServer.answer(context, String(cString: method), String(cString: path), request)
         }
         settings.release = { ticket in
-            if let ticket { Unmanaged<HeldRequest>.fromOpaque(ticket).release() }
+            if let ticket { Unmanaged<SuspendedHTTPRequest>.fromOpaque(ticket).release() }
         }
         return cmicrohttp_start(&settings)
     }
@@ -169,7 +170,7 @@ public final class HTTPServer {
     private static func answer(
         _ context: Context, _ method: String, _ path: String, _ request: OpaquePointer
     ) {
-        if let response = HeldRequest.response(for: request) { return reply(request, response) }
+        if let response = SuspendedHTTPRequest.response(for: request) { return reply(request, response) }
         if !["GET", "HEAD", "OPTIONS"].contains(method), let command = Endpoints.commands[path] {
             let text = "\(method) is not allowed: this port is read-only; use: \(command)\n"
             return reply(request, .text(405, text), allow: methods)
@@ -195,12 +196,13 @@ public final class HTTPServer {
     }
 
     private static func ask(
-        _ question: (HTTPRequest) throws(BadRequest) -> LogQuestion, _ asked: HTTPRequest, of log: LogSource,
-        _ waiting: HeldRequests, _ request: OpaquePointer
+        _ question: (HTTPRequest) throws(BadRequest) -> LSNRequest, _ asked: HTTPRequest,
+        of log: LSNRequestHandler,
+        _ waiting: SuspendedHTTPRequests, _ request: OpaquePointer
     ) {
         do throws(BadRequest) {
             let question = try question(asked)
-            let held = HeldRequest()
+            let held = SuspendedHTTPRequest()
             guard waiting.hold(request, held) else {
                 return reply(
                     request,
@@ -209,7 +211,7 @@ public final class HTTPServer {
                         "\(waitingLimit) LSN requests are already waiting, which is the limit: try "
                             + "again\n"))
             }
-            log(question) { waiting.answer(held, LogPlace.response($0)) }
+            log(question) { waiting.answer(held, LSNEndpoints.response($0)) }
         } catch {
             reply(request, .text(400, error.text + "\n"))
         }

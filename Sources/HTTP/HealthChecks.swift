@@ -4,7 +4,7 @@ internal import Supervision
 ///
 /// The checks have the same names and meanings as in Patroni, but some are stricter.
 struct HealthCheck {
-    let report: HTTPReport
+    let report: AgentStateSnapshot
     let request: HTTPRequest
 
     /// Whether this node is the primary and a write would succeed right now.

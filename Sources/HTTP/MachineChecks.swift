@@ -44,10 +44,10 @@ public enum MachineChecks {
         timed("disk-capacity") { () throws(SystemError) in
             let space = try Files.space(at: directory)
             let used = 1 - Double(space.free) / Double(max(space.total, 1))
-            let text = "\(Figures.fixed(used * 100, 1))% - "
+            let text = "\(NumberFormatting.fixed(used * 100, 1))% - "
             return used > 1 - leastFree
                 ? (false, text + "extend your volume before writes stop")
-                : (true, text + "this check fails at \(Figures.fixed((1 - leastFree) * 100, 1))%")
+                : (true, text + "this check fails at \(NumberFormatting.fixed((1 - leastFree) * 100, 1))%")
         }
     }
 
@@ -63,10 +63,10 @@ public enum MachineChecks {
         }
     }
 
-    static func disk(_ space: Files.Space, _ directory: String) -> Finding {
+    static func disk(_ space: Files.FileSystemUsage, _ directory: String) -> Finding {
         let part = Double(space.free) / Double(max(space.total, 1))
         let name = directory.hasSuffix("/") ? directory : directory + "/"
-        let text = "\(space.free.byteSize) (\(Figures.fixed(part * 100, 1))%) free space on \(name)"
+        let text = "\(space.free.byteSize) (\(NumberFormatting.fixed(part * 100, 1))%) free space on \(name)"
         return (part >= leastFree, text)
     }
 
@@ -77,12 +77,14 @@ public enum MachineChecks {
         let averages = text.split(separator: " ").prefix(3).compactMap { Double($0) }
         guard averages.count == 3 else { return (false, "/proc/loadavg can't be read: \(text)") }
         for (average, most) in zip(averages, mostLoad) where average / Double(processors) > most.limit {
-            let shown = Figures.fixed(average, 2)
+            let shown = NumberFormatting.fixed(average, 2)
             return (false, "\(most.minutes) minute load average is \(most.word): \(shown)")
         }
         // The 15-minute average is printed first, as in Fly.io's own check.
         return (
-            true, "load averages: " + averages.reversed().map { Figures.fixed($0, 2) }.joined(separator: " ")
+            true,
+            "load averages: "
+                + averages.reversed().map { NumberFormatting.fixed($0, 2) }.joined(separator: " ")
         )
     }
 
@@ -97,7 +99,7 @@ public enum MachineChecks {
             return words.first { $0.hasPrefix(key) }.flatMap { Double($0.dropFirst(key.count)) }
         }
         func spent(_ seconds: Int, _ share: Double) -> String {
-            let waited = Figures.duration(.seconds(share / 100 * Double(seconds)))
+            let waited = NumberFormatting.duration(.seconds(share / 100 * Double(seconds)))
             return "system spent \(waited) of the last"
         }
         for seconds in [10, 60, 300] {

@@ -3,10 +3,10 @@ internal import Supervision
 
 /// The data from which one Prometheus scrape is answered: the agent's latest report, the current time, and
 /// the resource usage of this process.
-struct Scrape {
-    let report: HTTPReport
+struct MetricsScrapeInput {
+    let report: AgentStateSnapshot
     let now: Instant
-    let process: ProcessFigures
+    let process: ProcessResourceUsage
 
     /// The latest statistics of Postgres; nil if there are none, or if they are too old to describe the
     /// present.
@@ -38,20 +38,23 @@ struct Metric: Sendable {
     /// The names of the metric's labels, which are listed in the manual.
     let labels: [String]
     /// Computes the metric's current samples. It returns an empty array while the metric has no value.
-    let samples: @Sendable (Scrape) -> [Sample]
+    let samples: @Sendable (MetricsScrapeInput) -> [Sample]
 
     /// Whether the metric also gets the labels `cluster` and `node`. This applies to all metrics whose name
     /// begins with `matriarch_`.
     var isOfCluster: Bool { name.hasPrefix("matriarch_") }
 
     /// Creates a metric that has a single value and no labels of its own.
-    init(_ name: String, _ kind: Kind, _ help: String, value: @escaping @Sendable (Scrape) -> Double?) {
+    init(
+        _ name: String, _ kind: Kind, _ help: String,
+        value: @escaping @Sendable (MetricsScrapeInput) -> Double?
+    ) {
         self.init(name, kind, help, labels: []) { scrape in value(scrape).map { [Sample(value: $0)] } ?? [] }
     }
 
     init(
         _ name: String, _ kind: Kind, _ help: String, labels: [String],
-        samples: @escaping @Sendable (Scrape) -> [Sample]
+        samples: @escaping @Sendable (MetricsScrapeInput) -> [Sample]
     ) {
         self.name = name
         self.kind = kind
@@ -63,7 +66,7 @@ struct Metric: Sendable {
     /// Returns a gauge with one sample for each member for which `value` is not nil. The label `member` holds
     /// the member's name.
     static func ofMembers(
-        _ name: String, _ help: String, value: @escaping @Sendable (StatusReport.Line) -> Double?
+        _ name: String, _ help: String, value: @escaping @Sendable (StatusReport.MemberStatus) -> Double?
     ) -> Metric {
         Metric(name, .gauge, help, labels: ["member"]) { scrape in
             scrape.report.status.members.compactMap { line in
@@ -76,7 +79,7 @@ struct Metric: Sendable {
     /// returns, and 0 for all others.
     static func oneOf(
         _ name: String, _ help: String, label: String, _ words: [String],
-        holds: @escaping @Sendable (Scrape) -> String
+        holds: @escaping @Sendable (MetricsScrapeInput) -> String
     ) -> Metric {
         Metric(name, .gauge, help, labels: [label]) { scrape in
             let word = holds(scrape)
@@ -87,7 +90,8 @@ struct Metric: Sendable {
 
 extension Histogram {
     func samples(labels: [(String, String)] = []) -> [Metric.Sample] {
-        let buckets = zip(bounds.map { Figures.short($0) } + ["+Inf"], counts + [count]).map { bound, count in
+        let buckets = zip(bounds.map { NumberFormatting.short($0) } + ["+Inf"], counts + [count]).map {
+            bound, count in
             Metric.Sample(labels: labels + [("le", bound)], suffix: "_bucket", value: Double(count))
         }
         return buckets + [
@@ -99,13 +103,13 @@ extension Histogram {
 
 /// The resource usage of the agent's process, as the kernel reports it. Reading it never touches a disk, so a
 /// hung disk cannot block a scrape.
-struct ProcessFigures {
+struct ProcessResourceUsage {
     var cpuSeconds: Double?
     var residentBytes: Double?
     var openFiles: Double?
 
-    static func now() -> ProcessFigures {
-        var figures = ProcessFigures()
+    static func now() -> ProcessResourceUsage {
+        var figures = ProcessResourceUsage()
         figures.residentBytes = ProcessUsage.residentBytes.map(Double.init)
         figures.cpuSeconds = Double(ProcessUsage.cpuNanoseconds) / 1e9
         figures.openFiles = (try? Files.list("/proc/self/fd")).map { Double($0.count) }

@@ -2,7 +2,7 @@ internal import Consensus
 internal import Supervision
 
 /// The table of Matriarch's own Prometheus metrics. The metrics that come from Postgres' statistics views are
-/// in `PostgresView.all`.
+/// in `StatisticsViewMetrics.all`.
 extension Metric {
     static let all = node + cluster + backups + source + events + proxy + copy + process
 
@@ -50,7 +50,7 @@ extension Metric {
         ) {
             scrape in
             let failing = scrape.failingChecks
-            return Checks.Name.allCases.map { name in
+            return HealthChecks.Name.allCases.map { name in
                 Sample(labels: [("check", name.rawValue)], value: failing.contains(name.rawValue) ? 0 : 1)
             }
         },
@@ -271,12 +271,12 @@ extension Metric {
     ]
 }
 
-extension Scrape {
-    fileprivate var voters: [StatusReport.Line] { report.status.members.filter(\.voter) }
+extension MetricsScrapeInput {
+    fileprivate var voters: [StatusReport.MemberStatus] { report.status.members.filter(\.voter) }
 
     /// The names of the health checks that `/flycheck/…` would report as failing at the time of this scrape.
     fileprivate var failingChecks: [String] {
-        guard report.isValid(at: now) else { return Checks.Name.allCases.map(\.rawValue) }
+        guard report.isValid(at: now) else { return HealthChecks.Name.allCases.map(\.rawValue) }
         return report.checks.failing(at: now)
     }
 }

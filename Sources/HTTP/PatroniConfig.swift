@@ -50,7 +50,7 @@ public struct PatroniConfig: Encodable, Sendable {
     ///
     /// - Parameter parameters: The Postgres parameters to show. They must be safe for anybody to read.
     public init(
-        timings: Timings, mode: Durability.Mode, maximumLagOnFailover: UInt64, isPaused: Bool,
+        timings: Timings, mode: SyncQuorum.Mode, maximumLagOnFailover: UInt64, isPaused: Bool,
         parameters: [PostgresSetting]
     ) {
         // Patroni's times are whole seconds and never 0, so each time is rounded, to at least 1.

@@ -8,7 +8,7 @@ public struct PostgresStatistics: Sendable {
     public typealias Answer = (rows: [[String?]], took: Duration)
 
     /// One row of `pg_stat_replication`. The JSON keys are the names of the view's columns.
-    struct Receiver: Encodable, Equatable, Sendable {
+    struct StatReplicationRow: Encodable, Equatable, Sendable {
         let user: String?
         let name: String?
         let address: String?
@@ -29,15 +29,15 @@ public struct PostgresStatistics: Sendable {
     let takenAt: Instant
     /// How long a sample may be used after it was taken. It is the same limit as for the data of health
     /// checks.
-    static let validity = CheckSample.validity
+    static let validity = HealthCheckSample.validity
 
     /// The result of the health check `connections`, in Fly.io's wording: "U used, R reserved, M max".
     public let connections: CheckLine
     let postmasterStart: String?
-    let replication: [Receiver]
+    let replication: [StatReplicationRow]
     /// The lines of the current timeline's history file.
-    let history: [HistoryLine]
-    /// For each statistics view in `PostgresView.all`, the rows that its query returned and the same rows in
+    let history: [TimelineHistoryLine]
+    /// For each statistics view in `StatisticsViewMetrics.all`, the rows that its query returned and the same rows in
     /// Prometheus' text format.
     private let views: [(rows: [[String?]], text: [UInt8])]
     /// Called on every scrape, so that the agent knows that somebody reads the statistics and keeps them
@@ -67,7 +67,8 @@ public struct PostgresStatistics: Sendable {
     /// Returns the SQL queries that make up one sample on the given major version. `init` expects their
     /// results in the same order.
     public static func questions(major: Int) -> [(statement: String, isCostly: Bool)] {
-        ownQuestions.map { ($0, false) } + PostgresView.all.map { ($0.question(major: major), $0.isCostly) }
+        ownQuestions.map { ($0, false) }
+            + StatisticsViewMetrics.all.map { ($0.question(major: major), $0.isCostly) }
     }
 
     private static let ownQuestions = [connectionsQuestion, serverQuestion, receiversQuestion]
@@ -80,7 +81,7 @@ public struct PostgresStatistics: Sendable {
     ///     metric.
     ///   - last: The previous sample. Its text is reused for each view whose rows have not changed.
     public init?(_ answers: [Answer], server: String, after last: Self? = nil, at now: Instant) {
-        guard answers.count == Self.ownQuestions.count + PostgresView.all.count,
+        guard answers.count == Self.ownQuestions.count + StatisticsViewMetrics.all.count,
             let slots = answers[0].rows.first, slots.count == 3,
             let start = answers[1].rows.first, start.count == 2
         else { return nil }
@@ -90,16 +91,16 @@ public struct PostgresStatistics: Sendable {
             "connections", "\(counts[0]) used, \(counts[1]) reserved, \(counts[2]) max", took: answers[0].took
         )
         postmasterStart = start[0]
-        history = HistoryLine.all(in: start[1] ?? "")
+        history = TimelineHistoryLine.all(in: start[1] ?? "")
         replication = answers[2].rows.map { row in
-            Receiver(
+            StatReplicationRow(
                 user: row[0], name: row[1], address: row[2], state: row[3], synchronous: row[4],
                 priority: row[5].flatMap { Int($0) })
         }
-        views = PostgresView.all.enumerated().map { index, view in
+        views = StatisticsViewMetrics.all.enumerated().map { index, view in
             let rows = answers[Self.ownQuestions.count + index].rows
             if let known = last?.views[index], known.rows == rows { return known }
-            var text = Exposition()
+            var text = PrometheusTextBuilder()
             text.add(view, rows, server: server)
             return (rows, text.bytes)
         }
@@ -108,7 +109,7 @@ public struct PostgresStatistics: Sendable {
 
 /// One line of a timeline history file. It is encoded as a JSON array, as in Patroni: `[1, 83886080, "no
 /// recovery target specified"]`.
-struct HistoryLine: Encodable, Sendable, Equatable {
+struct TimelineHistoryLine: Encodable, Sendable, Equatable {
     let timeline: UInt32
     let end: UInt64
     let reason: String
@@ -120,13 +121,13 @@ struct HistoryLine: Encodable, Sendable, Equatable {
         try list.encode(reason)
     }
 
-    static func all(in text: String) -> [HistoryLine] {
+    static func all(in text: String) -> [TimelineHistoryLine] {
         text.split(separator: "\n").compactMap { line in
             let fields = line.split(separator: "\t", maxSplits: 2).map(String.init)
             guard fields.count == 3, let timeline = UInt32(fields[0]), let end = LSN(fields[1]) else {
                 return nil
             }
-            return HistoryLine(timeline: timeline, end: end.bytes, reason: fields[2])
+            return TimelineHistoryLine(timeline: timeline, end: end.bytes, reason: fields[2])
         }
     }
 }

@@ -1,7 +1,7 @@
 /// Defines how one of Postgres' statistics views is exported as Prometheus metrics. The names, labels and
 /// meanings are the same as in postgres_exporter, so that dashboards and alerts made for that exporter keep
 /// working.
-struct PostgresView: Sendable {
+struct StatisticsViewMetrics: Sendable {
     struct Column: Sendable {
         let name: String
         let kind: Metric.Kind
@@ -46,7 +46,7 @@ struct PostgresView: Sendable {
 
     static let all = [activity, archiver, writer, databases, conflicts, standbys, replay, sizes, slots]
 
-    private static let activity = PostgresView(
+    private static let activity = StatisticsViewMetrics(
         prefix: "pg_stat_activity", labels: ["d.datname", "s.state"],
         columns: [
             Column("count", .gauge, "Sessions in this state.", as: "count(a.pid)"),
@@ -62,7 +62,7 @@ struct PostgresView: Sendable {
             group by d.datname, s.state order by d.datname, s.state
             """)
 
-    private static let archiver = PostgresView(
+    private static let archiver = StatisticsViewMetrics(
         prefix: "pg_stat_archiver", labels: [],
         columns: [
             Column("archived_count", .counter, "WAL files that were archived."),
@@ -72,7 +72,7 @@ struct PostgresView: Sendable {
                 as: since("now() - last_archived_time")),
         ], source: "pg_stat_archiver")
 
-    private static let writer = PostgresView(
+    private static let writer = StatisticsViewMetrics(
         prefix: "pg_stat_bgwriter", labels: [],
         columns: [
             Column("checkpoints_timed", .counter, "Scheduled checkpoints (checkpoint_timeout)."),
@@ -104,7 +104,7 @@ struct PostgresView: Sendable {
              where object = 'relation' and backend_type not in ('checkpointer', 'background writer')) backends
             """)
 
-    private static let databases = PostgresView(
+    private static let databases = StatisticsViewMetrics(
         prefix: "pg_stat_database", labels: ["datid", "coalesce(datname, '') as datname"],
         columns: [
             Column("numbackends", .gauge, "Sessions connected to this database."),
@@ -130,7 +130,7 @@ struct PostgresView: Sendable {
                 as: since("stats_reset")),
         ], source: "pg_stat_database order by datid")
 
-    private static let conflicts = PostgresView(
+    private static let conflicts = StatisticsViewMetrics(
         prefix: "pg_stat_database_conflicts", labels: ["datid", "datname"],
         columns: [
             Column(
@@ -142,7 +142,7 @@ struct PostgresView: Sendable {
             Column("confl_deadlock", .counter, "Queries cancelled on a standby because of a deadlock."),
         ], source: "pg_stat_database_conflicts order by datid")
 
-    private static let standbys = PostgresView(
+    private static let standbys = StatisticsViewMetrics(
         prefix: "pg_stat_replication",
         labels: [
             "application_name", "coalesce(client_addr::text, '') as client_addr", "state", "s.slot_name",
@@ -166,7 +166,7 @@ struct PostgresView: Sendable {
             order by application_name
             """)
 
-    private static let replay = PostgresView(
+    private static let replay = StatisticsViewMetrics(
         prefix: "pg_replication", labels: [],
         columns: [
             Column(
@@ -179,14 +179,14 @@ struct PostgresView: Sendable {
             Column("is_replica", .gauge, "1 on a standby.", as: "pg_is_in_recovery()::int"),
         ], source: "(select) one")
 
-    private static let sizes = PostgresView(
+    private static let sizes = StatisticsViewMetrics(
         prefix: "pg_database", labels: ["datname"],
         columns: [
             Column("size_bytes", .gauge, "Disk space that the database uses.", as: "pg_database_size(oid)")
         ],
         source: "pg_database order by datname", isCostly: true)
 
-    private static let slots = PostgresView(
+    private static let slots = StatisticsViewMetrics(
         prefix: "pg_replication_slots", labels: ["slot_name", "coalesce(database, '') as database"],
         columns: [
             Column("active", .gauge, "1 while the slot is in use.", as: "active::int"),

@@ -45,7 +45,7 @@ public enum CertificateCheck {
     }
 
     /// The result of a test TLS handshake with a Postgres server or a proxy.
-    public enum Handshake: Equatable, Sendable {
+    public enum TLSHandshakeResult: Equatable, Sendable {
         case done
         /// The server does not offer TLS.
         case declined
@@ -59,7 +59,7 @@ public enum CertificateCheck {
 
     /// Requests TLS from the Postgres server on `socket` and performs the handshake, without logging in. The
     /// socket must be connected and in blocking mode.
-    public static func handshake(on socket: Int32) -> Handshake {
+    public static func handshake(on socket: Int32) -> TLSHandshakeResult {
         var reason = [CChar](repeating: 0, count: 256)
         switch certificate_shake_hands(socket, &reason, reason.count) {
         case HANDSHAKE_DONE: return .done

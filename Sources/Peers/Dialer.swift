@@ -4,7 +4,7 @@ import Platform
 /// the current link, and the history of connection attempts.
 final class Dialer {
     /// Whether this dialer should keep a link to its endpoint, and if not, why not.
-    enum Standing: Equatable {
+    enum DialState: Equatable {
         /// The dialer is connecting, is connected, or is waiting to retry.
         case active
         /// The endpoint turned out to be this agent's own address, so the dialer makes no further attempts.
@@ -17,11 +17,11 @@ final class Dialer {
     let endpoint: Endpoint
     /// The node name that the peer at `endpoint` must have, or nil if only the peer's address is known.
     var expected: String?
-    var standing = Standing.active
-    var link: Link?
+    var standing = DialState.active
+    var link: PeerLink?
     /// The new link that is being opened to replace `link`, because `link` uses an outdated cluster secret.
     /// If that attempt fails, `successorTimer` schedules the next one.
-    var successor: Link?
+    var successor: PeerLink?
     var successorTimer: TimerID?
     /// Whether the current connection attempt offers the previous cluster secret, from before a rotation.
     var offersFormer = false
@@ -109,7 +109,7 @@ final class Dialer {
 
     /// Resets the retry backoff. This is called after a link has stayed open for a while, so that
     /// reconnecting starts with the shortest delay again.
-    func forgetFailures() { backoff.reset() }
+    func resetBackoff() { backoff.reset() }
 
     /// Returns the delay before the next attempt, after a failed attempt or a lost link. The backoff time is
     /// counted from the start of the last attempt, so an attempt that timed out is retried almost

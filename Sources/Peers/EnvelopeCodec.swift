@@ -10,7 +10,7 @@ public enum EnvelopeCodec {
     /// frame.
     public static var maxBytes: Int { PeerLimits().frameBytes - 2 }
 
-    public static func encode(_ envelope: Envelope) throws(EnvelopeError) -> [UInt8] {
+    public static func encode(_ envelope: PeerMessage) throws(EnvelopeError) -> [UInt8] {
         let bytes: [UInt8]
         do {
             bytes = Array(try JSONEncoder().encode(envelope))
@@ -21,10 +21,10 @@ public enum EnvelopeCodec {
         return bytes
     }
 
-    public static func decode(_ bytes: [UInt8]) throws(EnvelopeError) -> Envelope {
+    public static func decode(_ bytes: [UInt8]) throws(EnvelopeError) -> PeerMessage {
         guard bytes.count <= maxBytes else { throw .tooLarge(bytes.count) }
         do {
-            return try JSONDecoder().decode(Envelope.self, from: Data(bytes))
+            return try JSONDecoder().decode(PeerMessage.self, from: Data(bytes))
         } catch {
             throw .unreadable(DecodingFailure.explanation(of: error))
         }
@@ -47,7 +47,7 @@ public enum EnvelopeError: Error, Equatable, Sendable, CustomStringConvertible {
     }
 }
 
-extension Envelope {
+extension PeerMessage {
     /// The key under which a newer message replaces an unsent older message of the same kind in the send
     /// queue. The key is nil for messages that must not be replaced, such as an operator's commands and
     /// messages that are sent only once.

@@ -109,7 +109,7 @@ public enum RefusalReason: Hashable, Sendable, CustomStringConvertible {
 extension RefusalReason {
     /// Whether the refusal needs an operator's attention, because it will not resolve itself and may cut a
     /// member off from a working cluster.
-    public var callsForAPerson: Bool { if case .otherVersions = self { true } else { false } }
+    public var needsOperator: Bool { if case .otherVersions = self { true } else { false } }
 }
 
 private func spoken(_ versions: ClosedRange<UInt8>) -> String {
@@ -117,14 +117,14 @@ private func spoken(_ versions: ClosedRange<UInt8>) -> String {
 }
 
 /// The result of checking a peer's hello, which is the first frame on a connection and identifies the sender.
-enum Verdict: Equatable {
+enum HelloVerdict: Equatable {
     case welcome(PeerIdentity)
     /// The agent has connected to itself.
     case oneself
     case refused(RefusalReason)
 }
 
-extension Hello {
+extension HelloFrame {
     /// Checks the peer's hello against this agent's identity, and decides whether to accept the connection.
     /// `expected` is the node name that should answer at the dialled address, or nil if any name is
     /// acceptable.
@@ -132,7 +132,7 @@ extension Hello {
     /// The check for a connection to this same process comes first. It also defeats a reflection attack, in
     /// which an attacker without the secret forwards this agent's connection back to this agent. TLS with a
     /// shared secret cannot distinguish that connection from a real peer.
-    func judged(by local: LocalIdentity, expecting expected: String?) -> Verdict {
+    func judged(by local: LocalIdentity, expecting expected: String?) -> HelloVerdict {
         let isSameInstance = nodeName == local.nodeName && instance == local.instance
         if isSameInstance, nonce == local.nonce, clusterName == local.clusterName { return .oneself }
         guard clusterName == local.clusterName else {
@@ -155,11 +155,11 @@ extension Hello {
 
 /// Encodes and decodes the refusal frame. It is the last frame on a refused connection, and carries the
 /// reason for the other side's log.
-enum Farewell {
+enum RefusalFrame {
     static let maxBytes = 512
 
     static func frame(_ reason: RefusalReason) -> Frame {
-        let text = Array(seenFromThere(reason).utf8.prefix(maxBytes))
+        let text = Array(textForPeer(reason).utf8.prefix(maxBytes))
         return Frame(version: Frame.greetingVersion, kind: .refusal, payload: text)
     }
 
@@ -172,7 +172,7 @@ enum Farewell {
 
     /// Returns the text for `reason`, worded from the point of view of the refused node, which will log the
     /// text.
-    private static func seenFromThere(_ reason: RefusalReason) -> String {
+    private static func textForPeer(_ reason: RefusalReason) -> String {
         switch reason {
         case .otherCluster(let theirs, let ours):
             "this node's cluster_name is '\(theirs)', but that node's is '\(ours)'"

@@ -105,7 +105,7 @@ public struct ConnectionID: Hashable, Sendable, CustomStringConvertible {
 
 /// The connection on which a frame arrived. The answer to a request is sent on the same connection as the
 /// request.
-public enum Via: Hashable, Sendable {
+public enum FrameRoute: Hashable, Sendable {
     /// A connection that this agent opened to the given endpoint. Frames that arrive on it are answers.
     case outgoing(Endpoint)
     /// A connection that the peer opened. Frames that arrive on it are requests.
@@ -113,7 +113,7 @@ public enum Via: Hashable, Sendable {
 }
 
 /// Selects the peer to send a request to, either by node name or by endpoint.
-public enum PeerKey: Hashable, Sendable {
+public enum PeerSelector: Hashable, Sendable {
     case name(String)
     case endpoint(Endpoint)
 }

@@ -28,7 +28,7 @@ public struct PeerCertificate: Sendable {
 
     /// The member that a certificate belongs to, identified by its node name and the ID of its state
     /// directory (`instance`).
-    public struct Holder: Sendable {
+    public struct CertificateSubject: Sendable {
         let name: String
         let instance: String
 
@@ -36,8 +36,8 @@ public struct PeerCertificate: Sendable {
     }
 
     public let source: Source
-    let holder: Holder
-    let pair: KeyPair
+    let holder: CertificateSubject
+    let pair: CertificateAndKey
     /// The trusted CA certificates and their certificate revocation lists, in PEM form.
     public let authorities: [UInt8]
     /// The time at which the certificate was read or issued, in seconds since 1970.
@@ -59,14 +59,14 @@ public struct PeerCertificate: Sendable {
     ///
     /// - Parameter now: The current time, in seconds since 1970.
     /// - Throws: A `CertificateError`, which names the setting at fault and says how to correct it.
-    public init(_ source: Source, for holder: Holder, at now: Int64) throws {
+    public init(_ source: Source, for holder: CertificateSubject, at now: Int64) throws {
         (self.source, self.holder, obtained) = (source, holder, now)
         do {
             (pair, authorities) = try Self.obtain(source, for: holder, at: now)
-        } catch let failure as Authority.Trouble {
+        } catch let failure as CertificateAuthority.IssueError {
             throw CertificateError(source, holder.name, failure: failure.code, reason: "signing failed")
         }
-        let context = try TLSContext(proof: Proof(certificate: self))
+        let context = try TLSContext(proof: PeerAuthentication(certificate: self))
         end = context.end ?? 0
         keyFingerprint = context.keyFingerprint
         isNamedByCommonName = context.hasCommonName(holder.name)
@@ -78,7 +78,7 @@ public struct PeerCertificate: Sendable {
         let next = try PeerCertificate(source, for: holder, at: now)
         if next.hasOtherAuthorities(than: self) || next.pair.key != pair.key { return next }
         if case .files = source { return next.pair == pair ? nil : next }
-        return now / Authority.period > obtained / Authority.period ? next : nil
+        return now / CertificateAuthority.period > obtained / CertificateAuthority.period ? next : nil
     }
 
     /// Returns whether this certificate and `other` come with different trusted CAs, so that they may accept
@@ -87,18 +87,18 @@ public struct PeerCertificate: Sendable {
         if case .secret = source { source != other.source } else { authorities != other.authorities }
     }
 
-    private static func obtain(_ source: Source, for holder: Holder, at now: Int64) throws
-        -> (KeyPair, authorities: [UInt8])
+    private static func obtain(_ source: Source, for holder: CertificateSubject, at now: Int64) throws
+        -> (CertificateAndKey, authorities: [UInt8])
     {
-        let authority: Authority
+        let authority: CertificateAuthority
         switch source {
         case .files(let certificate, let key, let authorities):
-            let pair = KeyPair(
+            let pair = CertificateAndKey(
                 certificate: try read("tls_certificate_file", certificate), key: try read("tls_key_file", key)
             )
             return (pair, try read("tls_ca_file", authorities))
         case .authority(let key, let authorities):
-            authority = Authority(
+            authority = CertificateAuthority(
                 certificates: try read("tls_ca_file", authorities), key: try read("tls_ca_key_file", key))
         case .secret(let secret): authority = try .derived(from: secret)
         }

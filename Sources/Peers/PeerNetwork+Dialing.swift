@@ -2,7 +2,7 @@ import Platform
 
 /// A host name that stands for several peers, one at each of its addresses. It comes from a `dns:name` entry
 /// in the `peers` setting.
-final class Group {
+final class PeerDNSGroup {
     let endpoint: Endpoint
     /// The peers' addresses from the last successful DNS lookup, plus earlier addresses that still had an
     /// open connection at that time.
@@ -65,18 +65,18 @@ extension PeerNetwork {
             groups[endpoint] = nil
         }
         for endpoint in endpoints where groups[endpoint] == nil {
-            let group = Group(endpoint: endpoint)
+            let group = PeerDNSGroup(endpoint: endpoint)
             groups[endpoint] = group
             lookUp(group)
         }
     }
 
-    func cancelTimer(of group: Group) {
+    func cancelTimer(of group: PeerDNSGroup) {
         if let timer = group.timer { loop.cancel(timer) }
         group.timer = nil
     }
 
-    private func lookUp(_ group: Group) {
+    private func lookUp(_ group: PeerDNSGroup) {
         group.timer = nil
         resolver.resolve(group.endpoint.host, port: group.endpoint.port) { [weak self, weak group] answer in
             guard let self, let group, !self.isClosed, self.groups[group.endpoint] === group else { return }
@@ -94,7 +94,7 @@ extension PeerNetwork {
     /// Updates a group with the result of a DNS lookup, and connects to the new addresses. An address that is
     /// missing from the result is kept while its link is open, so that a faulty name server cannot disconnect
     /// a working peer.
-    private func found(_ addresses: [SocketAddress], for group: Group) {
+    private func found(_ addresses: [SocketAddress], for group: PeerDNSGroup) {
         let found = addresses.prefix(limits.groupAddresses).map {
             Endpoint(host: $0.host, port: group.endpoint.port)
         }
@@ -139,7 +139,7 @@ extension PeerNetwork {
             setConnectDeadline(of: link, dialer.connectLimit(limits, isUrgent: isUrgent(dialer)))
         } catch {
             dialer.failure = .noAnswer(error.reason)
-            tellFailure(dialer, error.reason)
+            logFailure(dialer, error.reason)
             retryLater(dialer)
         }
     }
@@ -187,7 +187,7 @@ extension PeerNetwork {
             guard let self, let dialer else { return }
             if let failure = answer.failure {
                 if answer.addresses.isEmpty { dialer.failure = .noAddress(failure) }
-                self.tellFailure(dialer, failure)
+                self.logFailure(dialer, failure)
             }
             let isFirst = dialer.addresses.isEmpty && !answer.addresses.isEmpty
             dialer.lookedUp(answer.addresses, at: BootClock.now())

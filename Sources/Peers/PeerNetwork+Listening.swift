@@ -2,8 +2,8 @@ import Glibc
 import Platform
 
 /// An incoming connection that has not completed the handshake, so that the peer's identity is not known yet.
-struct Stranger {
-    let link: Link
+struct UnauthenticatedConnection {
+    let link: PeerLink
     /// The source IP address, without the port. `PeerLimits.strangersPerAddress` counts connections by this
     /// value.
     let host: String
@@ -54,20 +54,20 @@ extension PeerNetwork {
                 guard !isClosed, let accepted = try Sockets.accept(listener) else { return }
                 welcome(accepted.fd, from: accepted.peer)
                 guard accepts.admits(limits.acceptsPerSecond, at: BootClock.now()) else {
-                    return rest(listener)
+                    return pauseAccepting(listener)
                 }
             }
         } catch {
             Log.error(
                 "cannot accept connections from other members, and will try again shortly",
                 [("reason", error.reason)])
-            rest(listener)
+            pauseAccepting(listener)
         }
     }
 
     /// Stops accepting connections on `listener` for `acceptPause`. The event loop must ignore the socket
     /// during the pause, because pending connections keep it readable and the loop would spin.
-    private func rest(_ listener: Int32) {
+    private func pauseAccepting(_ listener: Int32) {
         loop.change(listener, [])
         loop.after(PeerNetwork.acceptPause) { [weak self] in
             guard let self, self.listeners.contains(listener) else { return }
@@ -86,7 +86,7 @@ extension PeerNetwork {
         let connection = ConnectionID(lastConnection)
         let link = begin(socket, direction: .incoming(connection), remote: address.map { "\($0)" } ?? host)
         guard let link else { return }
-        strangers.append(Stranger(link: link, host: host, connection: connection))
+        pendingIncomingLinks.append(UnauthenticatedConnection(link: link, host: host, connection: connection))
         setGreetingDeadline(of: link)
         link.advance(into: readBuffer)
     }
@@ -113,15 +113,15 @@ extension PeerNetwork {
     /// For the overall limit, connections from unknown addresses are closed before those from the addresses
     /// of peers.
     private func makeRoom(for host: String) {
-        let sameHost = strangers.filter { $0.host == host }
+        let sameHost = pendingIncomingLinks.filter { $0.host == host }
         if sameHost.count >= limits.strangersPerAddress {
             sameHost.first?.link.end(
                 .lost(
                     "this unauthenticated connection was closed to make room for a newer one from the "
                         + "same address"))
         }
-        if strangers.count >= limits.strangers {
-            let oldest = strangers.first { !isDialled($0.host) } ?? strangers.first
+        if pendingIncomingLinks.count >= limits.strangers {
+            let oldest = pendingIncomingLinks.first { !isDialled($0.host) } ?? pendingIncomingLinks.first
             oldest?.link.end(.lost("this unauthenticated connection was closed to make room for a newer one"))
         }
     }

@@ -10,14 +10,14 @@ extension PeerNetwork {
         .retiredSecret(file: ring?.file ?? "cluster_secret_file", node: local.nodeName)
     }
 
-    func isSecretValid(of link: Link, for peer: PeerIdentity) -> Bool {
+    func isSecretValid(of link: PeerLink, for peer: PeerIdentity) -> Bool {
         guard let ring, let secret = link.secret else { return true }
         return ring.accepts(secret, from: peer)
     }
 
     /// Closes an open link if its secret is no longer valid for its peer. If the peer is a cluster member,
     /// the link is closed only after `limits.replacement`, so that a replacement link can open first.
-    func review(_ link: Link) {
+    func review(_ link: PeerLink) {
         guard let peer = link.peer, !isSecretValid(of: link, for: peer) else { return }
         guard ring?.isMember(peer) == true else {
             return link.end(.refused(refusalOfRetiredSecret), farewell: refusalOfRetiredSecret)
@@ -25,7 +25,7 @@ extension PeerNetwork {
         expire(link)
     }
 
-    private func expire(_ link: Link) {
+    private func expire(_ link: PeerLink) {
         let key = ObjectIdentifier(link)
         guard expiries[key] == nil else { return }
         expiries[key] = loop.after(limits.replacement) { [weak self, weak link] in
@@ -62,7 +62,7 @@ extension PeerNetwork {
 
     /// Makes the newly opened `successor` the dialer's link, so that new requests use it. The old link stays
     /// open briefly for outstanding answers. The delegate is not notified.
-    func promote(_ successor: Link, to peer: PeerIdentity, of dialer: Dialer) {
+    func promote(_ successor: PeerLink, to peer: PeerIdentity, of dialer: Dialer) {
         guard let link = dialer.link, dialer.isLinked(to: peer) else {
             // The old link is gone, or the replacement has reached a different process. Close both links, and
             // let the normal reconnection find the peer.
@@ -85,7 +85,7 @@ extension PeerNetwork {
 
     /// Handles a closed link if the closing was an expected part of a secret rotation, and returns whether
     /// that was the case. Such a closing is neither logged nor reported to the delegate.
-    func isEndPartOfRotation(_ link: Link, _ end: LinkEnd) -> Bool {
+    func isEndPartOfRotation(_ link: PeerLink, _ end: LinkCloseReason) -> Bool {
         if let timer = expiries.removeValue(forKey: ObjectIdentifier(link)) { loop.cancel(timer) }
         if let place = replaced.firstIndex(where: { $0 === link }) {
             replaced.remove(at: place)
@@ -123,7 +123,7 @@ extension PeerNetwork {
     /// Returns the delay before a refused link is retried. The delay is short if the link went to a known
     /// member and did not offer the current secret. In that case the member or this node may have received
     /// the current secret during the attempt, so the next attempt is likely to succeed.
-    func waitAfterRefusal(of link: Link, _ dialer: Dialer) -> Duration {
+    func waitAfterRefusal(of link: PeerLink, _ dialer: Dialer) -> Duration {
         let isOutdated = ring.map { $0.current != link.offeredSecret } ?? false
         return isOutdated && dialer.expected != nil ? limits.longestRetry : limits.refusedRetry
     }

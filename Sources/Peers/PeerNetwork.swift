@@ -3,12 +3,12 @@ public import Platform
 /// The callbacks through which `PeerNetwork` reports to the agent. They are called on the event loop's
 /// thread, and may themselves call `send`, `answer` or `setPeers`.
 public protocol PeerNetworkDelegate: AnyObject {
-    func received(_ frame: [UInt8], from peer: PeerIdentity, via: Via)
+    func received(_ frame: [UInt8], from peer: PeerIdentity, via: FrameRoute)
     /// Called when a link (a TLS connection to or from a peer) has opened. Two addresses can lead to the same
     /// peer process. For outgoing links to one process, `connected` is called only for the first link, and
     /// `disconnected` only for the last.
-    func connected(_ peer: PeerIdentity, via: Via)
-    func disconnected(_ peer: PeerIdentity, via: Via)
+    func connected(_ peer: PeerIdentity, via: FrameRoute)
+    func disconnected(_ peer: PeerIdentity, via: FrameRoute)
     /// Called when either side has refused a link. `address` is the address that the peer connected from, or
     /// that was dialled.
     ///
@@ -18,7 +18,7 @@ public protocol PeerNetworkDelegate: AnyObject {
     /// Called when another running agent has the same node name and state directory ID (`instance`) as this
     /// agent, which means that one of the two machines is a copy. The link is refused. `host` is the address
     /// that the other agent connected from, or that was dialled.
-    func metNamesake(nonce: UInt64, advertised: Endpoint?, host: String, via: Via)
+    func metNamesake(nonce: UInt64, advertised: Endpoint?, host: String, via: FrameRoute)
 }
 
 /// Maintains the authenticated, encrypted connections, called links, between this agent and all other agents
@@ -42,27 +42,28 @@ public final class PeerNetwork {
     /// The TLS context for connecting with the previous cluster secret during a rotation. It is nil if no
     /// previous secret is valid.
     private(set) var formerTLS: TLSContext?
-    private var proof: Proof
+    private var proof: PeerAuthentication
     /// The current, previous and retired cluster secrets. The value is nil until `use` is called.
     private(set) var ring: SecretRing?
     /// The outgoing links that were replaced during a secret rotation. They stay open briefly to receive
     /// outstanding answers.
-    var replaced: [Link] = []
+    var replaced: [PeerLink] = []
     /// The timers that close links with an outdated cluster secret, keyed by link.
     var expiries: [ObjectIdentifier: TimerID] = [:]
     let resolver: Resolver
     let listenOn: Endpoint
     /// The read buffer that all links share. Sharing is safe because each link copies the bytes out before
     /// the next read.
-    let readBuffer = UnsafeMutableRawBufferPointer.allocate(byteCount: Link.readBufferBytes, alignment: 16)
+    let readBuffer = UnsafeMutableRawBufferPointer.allocate(
+        byteCount: PeerLink.readBufferBytes, alignment: 16)
     var random = SystemRandomNumberGenerator()
     var isClosed = false
 
     var listeners: [Int32] = []
     /// The incoming links that have not completed the handshake, oldest first.
-    var strangers: [Stranger] = []
+    var pendingIncomingLinks: [UnauthenticatedConnection] = []
     /// The incoming links that have completed the handshake.
-    var guests: [ConnectionID: Link] = [:]
+    var incomingLinks: [ConnectionID: PeerLink] = [:]
     var lastConnection: UInt64 = 0
     var accepts = RateLimit()
     /// The rate limit for incoming handshakes from the addresses of known peers. `greetings` is the rate
@@ -73,8 +74,8 @@ public final class PeerNetwork {
     /// The state of the outgoing link to each endpoint that was passed to `setPeers`. A host name that stands
     /// for several peers has one dialer for each of its addresses.
     var dialers: [Endpoint: Dialer] = [:]
-    var groups: [Endpoint: Group] = [:]
-    var refusals: RefusalLog
+    var groups: [Endpoint: PeerDNSGroup] = [:]
+    var refusals: RefusalLogLimiter
     /// The number of calls of `setPeers` so far. It lets a call detect that a nested call from the delegate
     /// has superseded it.
     private var generation: UInt64 = 0
@@ -90,7 +91,7 @@ public final class PeerNetwork {
     /// - Throws: `CertificateError` if peers would not accept the certificate, or `TLSError` if OpenSSL
     ///   cannot be initialized.
     public init(
-        loop: EventLoop, identity: LocalIdentity, proof: Proof, listen: Endpoint,
+        loop: EventLoop, identity: LocalIdentity, proof: PeerAuthentication, listen: Endpoint,
         resolver: Resolver, limits: PeerLimits = PeerLimits()
     ) throws {
         self.loop = loop
@@ -100,7 +101,7 @@ public final class PeerNetwork {
         self.proof = proof
         self.resolver = resolver
         listenOn = listen
-        refusals = RefusalLog(interval: limits.refusalLog)
+        refusals = RefusalLogLimiter(interval: limits.refusalLog)
     }
 
     deinit { readBuffer.deallocate() }
@@ -108,7 +109,7 @@ public final class PeerNetwork {
     /// Switches to new credentials for all future links. Open links stay open, unless the certificate's key
     /// or the trusted certificate authorities have changed. In that case all links are closed, so that both
     /// sides authenticate again.
-    public func renew(_ proof: Proof) throws {
+    public func renew(_ proof: PeerAuthentication) throws {
         let former = self.proof.certificate
         try prove(by: proof, ring)
         guard let now = proof.certificate else { return }
@@ -132,7 +133,7 @@ public final class PeerNetwork {
         }
     }
 
-    private func prove(by proof: Proof, _ ring: SecretRing?) throws {
+    private func prove(by proof: PeerAuthentication, _ ring: SecretRing?) throws {
         var used = proof
         if let ring {
             used.secret = ring.current
@@ -142,14 +143,14 @@ public final class PeerNetwork {
                 used.certificate = nil
             }
         }
-        let former = try ring?.former.map { try TLSContext(proof: Proof(secret: $0)) }
+        let former = try ring?.former.map { try TLSContext(proof: PeerAuthentication(secret: $0)) }
         tls = try TLSContext(proof: used, former: ring?.former, retired: ring?.retired ?? [])
         (formerTLS, self.proof) = (former, proof)
     }
 
     /// All links, except incoming links that have not completed the handshake.
-    var links: [Link] {
-        dialers.values.flatMap { [$0.successor, $0.link].compactMap { $0 } } + guests.values + replaced
+    var links: [PeerLink] {
+        dialers.values.flatMap { [$0.successor, $0.link].compactMap { $0 } } + incomingLinks.values + replaced
     }
 
     /// Sets the complete list of peers to stay connected to. Outgoing links to any other peers are closed.
@@ -174,7 +175,8 @@ public final class PeerNetwork {
 
     /// Sends a request to one peer, on this agent's outgoing link to that peer.
     @discardableResult
-    public func send(_ frame: [UInt8], to key: PeerKey, coalescing: CoalescingKey? = nil) -> SendOutcome {
+    public func send(_ frame: [UInt8], to key: PeerSelector, coalescing: CoalescingKey? = nil) -> SendOutcome
+    {
         guard let link = outgoingLink(key) else { return .noLink }
         return link.send(frame, coalescing)
     }
@@ -189,7 +191,7 @@ public final class PeerNetwork {
     public func answer(
         _ frame: [UInt8], on connection: ConnectionID, coalescing: CoalescingKey? = nil
     ) -> SendOutcome {
-        guard let link = guests[connection] else { return .noLink }
+        guard let link = incomingLinks[connection] else { return .noLink }
         return link.send(frame, coalescing)
     }
 
@@ -212,11 +214,11 @@ public final class PeerNetwork {
     }
 
     /// Returns the IP address from which an incoming link was opened, or nil if the link is not open.
-    public func host(of connection: ConnectionID) -> String? { guests[connection]?.remoteHost }
+    public func host(of connection: ConnectionID) -> String? { incomingLinks[connection]?.remoteHost }
 
     /// The peers that have an open incoming link to this agent, sorted by name.
-    public var visitors: [PeerIdentity] {
-        guests.values.compactMap(\.peer).sorted { $0.name < $1.name }
+    public var incomingPeers: [PeerIdentity] {
+        incomingLinks.values.compactMap(\.peer).sorted { $0.name < $1.name }
     }
 
     /// Closes all links without notifying the delegate, and stops listening. The network cannot be started
@@ -226,7 +228,7 @@ public final class PeerNetwork {
         isClosed = true
         delegate = nil
         stopListening()
-        for link in links + strangers.map(\.link) { link.end(.dropped) }
+        for link in links + pendingIncomingLinks.map(\.link) { link.end(.dropped) }
         for dialer in dialers.values { cancelTimer(of: dialer) }
         for group in groups.values { cancelTimer(of: group) }
         dialers = [:]
@@ -234,7 +236,7 @@ public final class PeerNetwork {
         resolver.stop()
     }
 
-    private func outgoingLink(_ key: PeerKey) -> Link? {
+    private func outgoingLink(_ key: PeerSelector) -> PeerLink? {
         switch key {
         case .endpoint(let endpoint): return dialers[endpoint]?.link
         case .name(let name):

@@ -5,7 +5,7 @@ import COpenSSL
 /// The caller keeps ownership of the socket, and MUST NOT use the channel after closing the socket.
 final class TLSChannel {
     /// The status after a TLS operation: finished, waiting for the socket, closed or failed.
-    enum Step: Equatable {
+    enum OperationStatus: Equatable {
         case done
         case wantsRead
         case wantsWrite
@@ -15,9 +15,9 @@ final class TLSChannel {
     }
 
     /// The result of a read or write: the number of bytes transferred, or the reason why none were.
-    enum Transfer: Equatable {
+    enum TransferResult: Equatable {
         case bytes(Int)
-        case stopped(Step)
+        case stopped(OperationStatus)
     }
 
     enum Failure: Equatable {
@@ -45,7 +45,7 @@ final class TLSChannel {
 
     /// Continues the TLS handshake as far as possible without blocking. The result `.done` means that the
     /// peer has authenticated.
-    func handshake() -> Step { step(peer_tls_handshake(pointer)) }
+    func handshake() -> OperationStatus { step(peer_tls_handshake(pointer)) }
 
     /// Returns whether the peer's credentials allow it to use the node name `name`. A certificate must be
     /// issued for that name. The cluster secret is not tied to a name, so it allows any name.
@@ -61,26 +61,26 @@ final class TLSChannel {
         return context.secrets.indices.contains(place) ? context.secrets[place] : nil
     }
 
-    func read(into buffer: UnsafeMutableRawBufferPointer) -> Transfer {
+    func read(into buffer: UnsafeMutableRawBufferPointer) -> TransferResult {
         transfer(peer_tls_read(pointer, buffer.baseAddress, Int32(clamping: buffer.count)))
     }
 
     /// Encrypts and writes as many of `bytes` as possible without blocking. After `.wantsRead` or
     /// `.wantsWrite`, the next write MUST begin with the same bytes, as OpenSSL requires.
-    func write(_ bytes: ArraySlice<UInt8>) -> Transfer {
+    func write(_ bytes: ArraySlice<UInt8>) -> TransferResult {
         bytes.withUnsafeBufferPointer { buffer in
             transfer(peer_tls_write(pointer, buffer.baseAddress, Int32(clamping: buffer.count)))
         }
     }
 
     /// Sends the TLS close_notify alert, if that is possible without blocking.
-    func sayGoodbye() { peer_tls_close(pointer) }
+    func sendCloseNotify() { peer_tls_close(pointer) }
 
-    private func transfer(_ result: Int32) -> Transfer {
+    private func transfer(_ result: Int32) -> TransferResult {
         result > 0 ? .bytes(Int(result)) : .stopped(step(result))
     }
 
-    private func step(_ result: Int32) -> Step {
+    private func step(_ result: Int32) -> OperationStatus {
         switch result {
         case PEER_TLS_DONE.rawValue: .done
         case PEER_TLS_WANT_READ.rawValue: .wantsRead

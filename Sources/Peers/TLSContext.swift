@@ -19,7 +19,7 @@ final class TLSContext {
     ///     replaced.
     /// - Throws: `CertificateError` if peers would not accept the certificate, or `TLSError` if OpenSSL
     ///   cannot be initialized.
-    init(proof: Proof, former: ClusterSecret? = nil, retired: [String] = []) throws {
+    init(proof: PeerAuthentication, former: ClusterSecret? = nil, retired: [String] = []) throws {
         var reason = [CChar](repeating: 0, count: 160)
         guard let made = peer_tls_context_new(&reason, reason.count) else {
             throw TLSError(reason: text(of: reason))

@@ -7,7 +7,7 @@ public final class BackgroundJob: Sendable {
     /// Limits how many jobs of one kind may run at the same time. A job counts against the limit until its
     /// thread exits, even if the job has timed out long before. A job that is stuck on a hung disk may
     /// therefore count forever.
-    public final class Limit {
+    public final class ConcurrencyLimit {
         fileprivate let most: Int
         fileprivate var running = 0
 
@@ -35,7 +35,8 @@ public final class BackgroundJob: Sendable {
     ///   - done: Receives the result on the event loop's thread. It is called exactly once, even after
     ///     `cancel`, and never before this method returns.
     public func run<Value: Sendable>(
-        within timeout: Duration? = nil, limit: Limit? = nil, _ work: @escaping @Sendable () throws -> Value,
+        within timeout: Duration? = nil, limit: ConcurrencyLimit? = nil,
+        _ work: @escaping @Sendable () throws -> Value,
         then done: @escaping (Result<Value, any Error>) -> Void
     ) {
         var pending = Optional(done)

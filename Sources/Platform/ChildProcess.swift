@@ -8,7 +8,7 @@ internal import Glibc
 /// 0, 1 and 2. This class is not thread-safe: a single owner either calls `wait` or polls with `exitIfEnded`.
 public final class ChildProcess {
     /// The destination of the child's standard output or standard error.
-    public enum Output: Sendable, Equatable {
+    public enum OutputDestination: Sendable, Equatable {
         case discard
         /// The child writes to the corresponding stream of this process.
         case inherit
@@ -55,10 +55,10 @@ public final class ChildProcess {
     private let pidfd: Int32
     private let isDetached: Bool
     private var exit: Exit?
-    private var captures: [Stream: Capture] = [:]
+    private var captures: [Stream: OutputCapture] = [:]
 
     /// The read end of one output pipe, and the most recent bytes that were read from the pipe.
-    private struct Capture {
+    private struct OutputCapture {
         var fd: Int32
         let limit: Int
         var tail: [UInt8] = []
@@ -71,8 +71,9 @@ public final class ChildProcess {
         }
     }
 
-    private init(pid: Int32, executable: String, pidfd: Int32, isDetached: Bool, captures: [Stream: Capture])
-    {
+    private init(
+        pid: Int32, executable: String, pidfd: Int32, isDetached: Bool, captures: [Stream: OutputCapture]
+    ) {
         self.pid = pid
         self.executable = executable
         self.pidfd = pidfd
@@ -100,11 +101,12 @@ public final class ChildProcess {
     /// - Throws: A `SystemError` with the step that failed, its errno, and the program's path as the detail.
     public static func spawn(
         executable: String, arguments: [String] = [], environment: [String: String]? = nil,
-        workingDirectory: String? = nil, standardOutput: Output = .inherit, standardError: Output = .inherit,
+        workingDirectory: String? = nil, standardOutput: OutputDestination = .inherit,
+        standardError: OutputDestination = .inherit,
         deathSignal: Int32 = 0, detached: Bool = false, ownSession: Bool = false
     ) throws(SystemError) -> ChildProcess {
-        let output = try Plumbing(standardOutput, inherited: STDOUT_FILENO)
-        let error = try Plumbing(standardError, inherited: STDERR_FILENO)
+        let output = try OutputDescriptors(standardOutput, inherited: STDOUT_FILENO)
+        let error = try OutputDescriptors(standardError, inherited: STDERR_FILENO)
         var pid: pid_t = 0
         var pidfd: Int32 = -1
         let variables = (environment ?? Self.ownEnvironment).map { "\($0.key)=\($0.value)" }.sorted()
@@ -130,9 +132,9 @@ public final class ChildProcess {
             error.closeOurEnd()
             throw SystemError(call: name(of: step), code: code, detail: executable)
         }
-        var captures: [Stream: Capture] = [:]
-        if let limit = output.limit { captures[.output] = Capture(fd: output.ourEnd, limit: limit) }
-        if let limit = error.limit { captures[.error] = Capture(fd: error.ourEnd, limit: limit) }
+        var captures: [Stream: OutputCapture] = [:]
+        if let limit = output.limit { captures[.output] = OutputCapture(fd: output.ourEnd, limit: limit) }
+        if let limit = error.limit { captures[.error] = OutputCapture(fd: error.ourEnd, limit: limit) }
         return ChildProcess(
             pid: pid, executable: executable, pidfd: pidfd, isDetached: detached, captures: captures)
     }
@@ -154,7 +156,7 @@ public final class ChildProcess {
     ///
     /// - Parameter words: The new program's `argv`: its name, followed by its arguments.
     /// - Returns: The error from `execv`. On success, this function does not return.
-    public static func become(_ path: String, _ words: [String]) -> SystemError {
+    public static func replaceProcessImage(_ path: String, _ words: [String]) -> SystemError {
         withCStrings(words) { arguments in
             execv(path, arguments)
             return SystemError(call: "execv", code: errno, detail: path)
@@ -305,12 +307,12 @@ public final class ChildProcess {
 
     /// The file descriptors that connect one output stream while the child is being started. `childEnd` is
     /// given to the child, and `ourEnd` is the read end of the pipe if the output is captured.
-    private struct Plumbing {
+    private struct OutputDescriptors {
         var childEnd: Int32 = -1
         var ourEnd: Int32 = -1
         var limit: Int?
 
-        init(_ output: Output, inherited: Int32) throws(SystemError) {
+        init(_ output: OutputDestination, inherited: Int32) throws(SystemError) {
             switch output {
             case .discard: break
             case .inherit: childEnd = inherited

@@ -41,7 +41,7 @@ public enum WallClock {
 
     /// Whether a time service, such as chrony, keeps the system clock synchronized. The value is nil if the
     /// kernel cannot be queried.
-    public static var isKept: Bool? {
+    public static var isSynchronized: Bool? {
         let word = clinux_is_clock_kept()
         return word < 0 ? nil : word == 1
     }

@@ -23,7 +23,9 @@ extension Instant {
     ///
     /// A short wait thus ends promptly, and a long wait causes few polls. This matters because a Postgres
     /// that replays WAL for minutes writes a line to the server log for each connection that it refuses.
-    public static func rest(since start: Instant, within bounds: ClosedRange<Duration>) -> Duration {
+    public static func growingPollInterval(since start: Instant, within bounds: ClosedRange<Duration>)
+        -> Duration
+    {
         (start.elapsed / 10).clamped(to: bounds)
     }
 
@@ -34,7 +36,7 @@ extension Instant {
     public static func poll(for timeout: Duration, every interval: Duration, until holds: () throws -> Bool)
         rethrows -> Bool
     {
-        try Wait.run(timeout, every: interval) { _ in try holds() ? true : nil } ?? false
+        try ProgressTimeout.run(timeout, every: interval) { _ in try holds() ? true : nil } ?? false
     }
 
     /// Blocks the calling thread for `duration`, for example between two polls. Never call this function on

@@ -8,22 +8,22 @@ public struct TimerID: Hashable, Sendable {
 }
 
 /// The I/O events that the event loop waits for on a file descriptor.
-public struct Interest: OptionSet, Sendable {
+public struct IOInterest: OptionSet, Sendable {
     public let rawValue: UInt8
     public init(rawValue: UInt8) { self.rawValue = rawValue }
-    public static let read = Interest(rawValue: 1)
-    public static let write = Interest(rawValue: 2)
+    public static let read = IOInterest(rawValue: 1)
+    public static let write = IOInterest(rawValue: 2)
 }
 
 /// The I/O events that have occurred on a file descriptor. `hangup` means that the peer has disconnected or
 /// the descriptor has an error. `hangup` is always reported together with the events that the handler asked
 /// for, so that the handler's next read or write returns the actual error.
-public struct Readiness: OptionSet, Sendable {
+public struct IOReadiness: OptionSet, Sendable {
     public let rawValue: UInt8
     public init(rawValue: UInt8) { self.rawValue = rawValue }
-    public static let read = Readiness(rawValue: 1)
-    public static let write = Readiness(rawValue: 2)
-    public static let hangup = Readiness(rawValue: 4)
+    public static let read = IOReadiness(rawValue: 1)
+    public static let write = IOReadiness(rawValue: 2)
+    public static let hangup = IOReadiness(rawValue: 4)
 }
 
 /// A single-threaded event loop on epoll. It waits for file descriptors, timers and work posted by other
@@ -49,8 +49,8 @@ public final class EventLoop: @unchecked Sendable {
         /// A number that distinguishes this registration from earlier registrations of the same descriptor
         /// number.
         let serial: UInt32
-        var interest: Interest
-        let handler: (Readiness) -> Void
+        var interest: IOInterest
+        let handler: (IOReadiness) -> Void
     }
 
     /// The state that is shared with other threads: the queue of posted jobs, and the ID of the thread that
@@ -91,7 +91,7 @@ public final class EventLoop: @unchecked Sendable {
     /// Calls `handler` whenever `fd` is ready. A descriptor can have only one handler at a time. The caller
     /// must call `unwatch` before closing the descriptor.
     public func watch(
-        _ fd: Int32, _ interest: Interest, _ handler: @escaping (Readiness) -> Void
+        _ fd: Int32, _ interest: IOInterest, _ handler: @escaping (IOReadiness) -> Void
     ) throws(SystemError) {
         assertOnLoop()
         lastSerial &+= 1
@@ -103,7 +103,7 @@ public final class EventLoop: @unchecked Sendable {
 
     /// Changes which events the loop waits for on a watched descriptor. With an empty `interest`, only a
     /// hangup is reported.
-    public func change(_ fd: Int32, _ interest: Interest) {
+    public func change(_ fd: Int32, _ interest: IOInterest) {
         assertOnLoop()
         guard let current = registration(of: fd) else {
             fatalError(
@@ -166,7 +166,7 @@ public final class EventLoop: @unchecked Sendable {
             mailbox.work.append(work)
             return mailbox.work.count == 1
         }
-        if first { ring() }
+        if first { signalWakeUp() }
     }
 
     /// Runs `work` on the loop's thread, and blocks the calling thread until `work` calls `reply`.
@@ -178,13 +178,15 @@ public final class EventLoop: @unchecked Sendable {
     ) throws(SystemError) -> Value? {
         let replies = try MessageQueue<Value>(capacity: 1)
         post { work { _ = replies.push($0) } }
-        return Wait.run(timeout, every: .zero) { replies.takeAll(within: $0.deadline.remaining).first }
+        return ProgressTimeout.run(timeout, every: .zero) {
+            replies.takeAll(within: $0.deadline.remaining).first
+        }
     }
 
     /// Makes `run` return after the current handler has finished. This method may be called from any thread.
     public func stop() {
         stopped.store(true, ordering: .releasing)
-        ring()
+        signalWakeUp()
     }
 
     /// Whether the caller is on the loop's thread. While the loop is not running, the value is true on every
@@ -221,7 +223,7 @@ public final class EventLoop: @unchecked Sendable {
 
     /// Discards all timers and posted jobs of a loop that will not run again. This breaks reference cycles:
     /// the closures retain their owners, and the owners retain the loop.
-    public func dropWhatWaits() {
+    public func discardPendingWork() {
         assertOnLoop()
         // Release the closures only after both queues are reset, because the `deinit` of an object that they
         // retain may call `cancel` or `post`.
@@ -274,7 +276,7 @@ public final class EventLoop: @unchecked Sendable {
         }
     }
 
-    private func ring() {
+    private func signalWakeUp() {
         // The write can fail only with EAGAIN, when the eventfd's counter is full. In that case a wake-up is
         // already pending.
         _ = eventfd_write(wake, 1)
@@ -286,7 +288,7 @@ public final class EventLoop: @unchecked Sendable {
         _ = read(fd, &counter, 8)
     }
 
-    private func control(_ operation: Int32, _ fd: Int32, _ interest: Interest, _ serial: UInt32 = 0) {
+    private func control(_ operation: Int32, _ fd: Int32, _ interest: IOInterest, _ serial: UInt32 = 0) {
         var event = Self.event(fd, interest, serial)
         if epoll_ctl(epoll, operation, fd, &event) != 0 {
             fatalError(
@@ -303,7 +305,7 @@ public final class EventLoop: @unchecked Sendable {
         }
     }
 
-    private static func event(_ fd: Int32, _ interest: Interest, _ serial: UInt32) -> epoll_event {
+    private static func event(_ fd: Int32, _ interest: IOInterest, _ serial: UInt32) -> epoll_event {
         var event = epoll_event()
         if interest.contains(.read) { event.events |= EPOLLIN.rawValue | EPOLLRDHUP.rawValue }
         if interest.contains(.write) { event.events |= EPOLLOUT.rawValue }
@@ -311,13 +313,13 @@ public final class EventLoop: @unchecked Sendable {
         return event
     }
 
-    private static func readiness(_ events: UInt32, _ interest: Interest) -> Readiness {
-        var ready: Readiness = []
+    private static func readiness(_ events: UInt32, _ interest: IOInterest) -> IOReadiness {
+        var ready: IOReadiness = []
         if events & (EPOLLIN.rawValue | EPOLLRDHUP.rawValue) != 0 { ready.insert(.read) }
         if events & EPOLLOUT.rawValue != 0 { ready.insert(.write) }
         if events & (EPOLLHUP.rawValue | EPOLLERR.rawValue) != 0 {
             ready.insert(.hangup)
-            ready.formUnion(Readiness(rawValue: interest.rawValue))
+            ready.formUnion(IOReadiness(rawValue: interest.rawValue))
         }
         return ready
     }

@@ -5,7 +5,7 @@ internal import Glibc
 /// process exits.
 public final class FileLock: Sendable {
     /// The error that is thrown when the lock is already held by someone else.
-    public struct Held: Error, CustomStringConvertible {
+    public struct AlreadyLockedError: Error, CustomStringConvertible {
         public let path: String
         /// The PID of the process that holds the lock. It is nil if /proc/locks does not show the holder, for
         /// example because the holder is in another PID namespace.
@@ -35,7 +35,7 @@ public final class FileLock: Sendable {
         } catch {
             let holder = holder(of: fd)
             close(fd)
-            if error.code == EWOULDBLOCK { throw Held(path: path, holder: holder) }
+            if error.code == EWOULDBLOCK { throw AlreadyLockedError(path: path, holder: holder) }
             throw error
         }
         return FileLock(fd: fd, path: path)
@@ -64,7 +64,7 @@ public final class FileLock: Sendable {
 extension Files {
     /// Takes an exclusive lock on a file, without waiting. Creates the file if it does not exist.
     ///
-    /// - Throws: `FileLock.Held` if another process holds the lock, or `SystemError` for any other failure.
+    /// - Throws: `FileLock.AlreadyLockedError` if another process holds the lock, or `SystemError` for any other failure.
     public static func lock(_ path: String) throws -> FileLock {
         try FileLock.take(path, flags: O_RDWR | O_CREAT)
     }
@@ -72,7 +72,7 @@ extension Files {
     /// Takes an exclusive lock on a directory, without waiting. The directory itself is locked, so no lock
     /// file is created.
     ///
-    /// - Throws: `FileLock.Held` if another process holds the lock, or `SystemError` for any other failure.
+    /// - Throws: `FileLock.AlreadyLockedError` if another process holds the lock, or `SystemError` for any other failure.
     public static func lockDirectory(_ path: String) throws -> FileLock {
         try FileLock.take(path, flags: O_RDONLY | O_DIRECTORY)
     }

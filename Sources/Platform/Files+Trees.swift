@@ -193,7 +193,7 @@ extension Files {
     }
 
     /// The metadata that shows whether a file was replaced or changed since it was last checked.
-    public struct Stamp: Hashable, Sendable {
+    public struct FileVersionStamp: Hashable, Sendable {
         public var inode: UInt
         public var seconds: Int
         public var nanoseconds: Int
@@ -202,10 +202,10 @@ extension Files {
         public var changed: Int
     }
 
-    public static func stamp(_ path: String) -> Stamp? {
+    public static func stamp(_ path: String) -> FileVersionStamp? {
         var status = stat()
         guard stat(path, &status) == 0 else { return nil }
-        return Stamp(
+        return FileVersionStamp(
             inode: status.st_ino, seconds: status.st_mtim.tv_sec, nanoseconds: status.st_mtim.tv_nsec,
             changed: status.st_ctim.tv_sec * 1_000_000_000 + status.st_ctim.tv_nsec)
     }

@@ -171,7 +171,7 @@ public enum Files {
     public static func freeBytes(at path: String) throws(SystemError) -> UInt64 { try space(at: path).free }
 
     /// The size and usage of a file system. Sizes are in bytes.
-    public struct Space: Hashable, Sendable {
+    public struct FileSystemUsage: Hashable, Sendable {
         public var total: UInt64
         /// The free space that is available to unprivileged users, in bytes.
         public var free: UInt64
@@ -186,12 +186,12 @@ public enum Files {
     }
 
     /// Returns the size and usage of the file system that contains `path`.
-    public static func space(at path: String) throws(SystemError) -> Space {
+    public static func space(at path: String) throws(SystemError) -> FileSystemUsage {
         var status = statvfs()
         try system("statvfs", path) { statvfs(path, &status) }
         let block = UInt64(status.f_frsize)
         let (free, available) = (UInt64(status.f_bfree) * block, UInt64(status.f_bavail) * block)
-        var space = Space(
+        var space = FileSystemUsage(
             total: UInt64(status.f_blocks) * block, free: available, reserved: free - min(free, available))
         space.usedInodes = UInt64(status.f_files - min(status.f_files, status.f_ffree))
         space.freeInodes = space.usedInodes == 0 ? 0 : UInt64(status.f_favail)

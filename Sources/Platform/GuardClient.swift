@@ -23,7 +23,7 @@ public enum GuardFailure: Error, Hashable, Sendable, CustomStringConvertible {
 }
 
 /// Describes how to start the guard: its executable, its command-line options, and the path of its socket.
-public struct GuardProgram: Sendable {
+public struct GuardLaunchCommand: Sendable {
     public let executable: String
     public let runtimeDirectory: String
     public let dataDirectory: String
@@ -65,7 +65,9 @@ public struct GuardProgram: Sendable {
     ///
     /// If a guard is already running in the same runtime directory, the new guard exits immediately with
     /// status 75.
-    public func launch(standardError: ChildProcess.Output = .inherit) throws(SystemError) -> ChildProcess {
+    public func launch(standardError: ChildProcess.OutputDestination = .inherit) throws(SystemError)
+        -> ChildProcess
+    {
         try ChildProcess.spawn(
             executable: executable, arguments: arguments, standardOutput: .discard,
             standardError: standardError,
@@ -146,7 +148,7 @@ public final class GuardClient {
     /// Reads the next packet from the guard without blocking. Returns nil if no packet has arrived.
     static func receive(from fd: Int32) throws(GuardFailure) -> GuardPacket? {
         var bytes = [UInt8](repeating: 0, count: packetLimit)
-        let transfer: Sockets.Transfer
+        let transfer: Sockets.TransferResult
         do {
             transfer = try bytes.withUnsafeMutableBytes { try Sockets.read(fd, into: $0) }
         } catch {
@@ -167,7 +169,7 @@ public final class GuardClient {
 ///
 /// The guard answers requests in order. If a request times out, it fails with `.silent` and the connection is
 /// closed, because a late answer would be mistaken for the answer to the next request.
-public final class GuardLink {
+public final class AsyncGuardClient {
     /// The maximum number of requests that may be waiting for an answer.
     public static let pendingLimit = 64
     /// If a timeout fires later than scheduled by more than this, the agent itself must have been paused.
@@ -178,7 +180,7 @@ public final class GuardLink {
     public typealias Completion = (Result<GuardAnswer, GuardFailure>) -> Void
 
     /// A request that was sent to the guard and has not been answered yet.
-    private struct Pending {
+    private struct PendingRequest {
         let timer: TimerID
         let deadline: Deadline
         let completion: Completion
@@ -186,7 +188,7 @@ public final class GuardLink {
 
     private let loop: EventLoop
     private var fd: Int32
-    private var pending: [Pending] = []
+    private var pending: [PendingRequest] = []
     private let onEvent: (GuardEvent) -> Void
     private let onClosed: (GuardFailure) -> Void
 
@@ -231,7 +233,7 @@ public final class GuardLink {
     public func send(_ request: GuardRequest, timeout: Duration, _ completion: @escaping Completion) {
         let deadline = BootClock.now() + timeout
         let timer = loop.at(deadline) { [weak self] in self?.expire(at: deadline) }
-        pending.append(Pending(timer: timer, deadline: deadline, completion: completion))
+        pending.append(PendingRequest(timer: timer, deadline: deadline, completion: completion))
         guard fd >= 0 else {
             return loseSoon(.gone("the connection to matriarch-guard had already been lost"))
         }
@@ -263,14 +265,14 @@ public final class GuardLink {
         while fd >= 0 {
             do {
                 guard let packet = try GuardClient.receive(from: fd) else { return }
-                take(packet)
+                handlePacket(packet)
             } catch {
                 return lose(error)
             }
         }
     }
 
-    private func take(_ packet: GuardPacket) {
+    private func handlePacket(_ packet: GuardPacket) {
         switch packet {
         case .event(let event): onEvent(event)
         case .answer(let answer):

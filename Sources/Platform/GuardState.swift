@@ -17,10 +17,10 @@ public struct GuardState: Hashable, Sendable {
     }
 
     /// Whether the guard is currently shutting Postgres down, killing it, or doing neither.
-    public enum Ending: String, Sendable { case none, stop, kill }
+    public enum ShutdownAction: String, Sendable { case none, stop, kill }
 
     /// How and when the postmaster that the guard started last has exited.
-    public struct Exit: Hashable, Sendable {
+    public struct PostmasterExit: Hashable, Sendable {
         /// The exit status, or the negated signal number if a signal terminated the postmaster.
         public let code: Int32
         public let at: Instant
@@ -40,14 +40,14 @@ public struct GuardState: Hashable, Sendable {
     /// The postmaster's start time, in clock ticks since boot. It distinguishes the postmaster from a later
     /// process with the same PID.
     public let startTime: UInt64
-    public let exit: Exit?
+    public let exit: PostmasterExit?
     /// The time at which the guard finished killing Postgres, or nil if this run of Postgres was not killed.
     public let killedAt: Instant?
-    public let ending: Ending
+    public let ending: ShutdownAction
     /// Whether a kill is incomplete only because processes are blocked in the kernel. Each of them has
     /// SIGKILL pending, so none can run Postgres code again. A guard of release 0.2 does not report this
     /// flag.
-    public let isDoomed: Bool
+    public let isKillPending: Bool
     /// The time at which the guard kills Postgres after suspending it (with SIGSTOP) at `deadline`. It is nil
     /// if suspension is not allowed, so that Postgres is killed at `deadline`.
     public let suspensionEnd: Deadline?
@@ -68,7 +68,7 @@ public struct GuardState: Hashable, Sendable {
             let postmaster = values["postmaster"].flatMap({ Int32($0) }),
             let startTime = values["start"].flatMap({ UInt64($0) }),
             let killedAt = values["killed"].flatMap({ Int64($0) }),
-            let ending = values["ending"].flatMap({ Ending(rawValue: String($0)) }),
+            let ending = values["ending"].flatMap({ ShutdownAction(rawValue: String($0)) }),
             let exit = values["exit"].map(Self.exit)
         else { return nil }
         self.mode = mode
@@ -80,16 +80,16 @@ public struct GuardState: Hashable, Sendable {
         self.exit = exit
         self.killedAt = killedAt == 0 ? nil : Instant(nanoseconds: killedAt)
         self.ending = ending
-        isDoomed = values["doomed"] == "1"
+        isKillPending = values["doomed"] == "1"
         let end = values["suspend"].flatMap { Int64($0) } ?? 0
         suspensionEnd = end == 0 ? nil : Deadline(nanoseconds: end)
         isSuspended = values["suspended"] == "1"
     }
 
-    private static func exit(_ text: Substring) -> Exit? {
+    private static func exit(_ text: Substring) -> PostmasterExit? {
         let parts = text.split(separator: ":")
         guard parts.count == 2, let code = Int32(parts[0]), let at = Int64(parts[1]) else { return nil }
-        return Exit(code: code, at: Instant(nanoseconds: at))
+        return PostmasterExit(code: code, at: Instant(nanoseconds: at))
     }
 }
 
@@ -103,24 +103,24 @@ public enum GuardRequest: Hashable, Sendable {
     /// `arguments`. The variables in `environment` are added to the guard's own environment.
     case start(standby: Bool, arguments: [String], environment: [String: String])
     /// Allows Postgres to accept writes until `deadline`.
-    case arm(epoch: UInt64, deadline: Deadline, then: Expiry = .kill)
+    case arm(epoch: UInt64, deadline: Deadline, then: LeaseExpiryAction = .kill)
     /// Extends the permission to accept writes until a later `deadline`.
-    case renew(epoch: UInt64, deadline: Deadline, then: Expiry = .kill)
+    case renew(epoch: UInt64, deadline: Deadline, then: LeaseExpiryAction = .kill)
     /// Withdraws the permission to accept writes, without stopping Postgres. The guard allows this only while
     /// Postgres is dead or is certainly still in recovery. After a promotion was requested, the agent MUST
     /// NOT send this request, and must send `kill` instead.
     case disarm(epoch: UInt64)
-    case stop(Stop, boundMilliseconds: UInt32)
+    case stop(ShutdownMode, boundMilliseconds: UInt32)
     /// Kills Postgres, and withdraws its permission to accept writes. The guard answers when all Postgres
     /// processes are gone, or answers `pending` after 250 ms.
     case kill
 
     /// The Postgres shutdown mode for a `stop` request.
-    public enum Stop: String, Sendable { case fast, immediate }
+    public enum ShutdownMode: String, Sendable { case fast, immediate }
 
     /// What the guard does to Postgres when the deadline passes without a renewal. A guard of release 0.4
     /// always kills Postgres.
-    public enum Expiry: Hashable, Sendable {
+    public enum LeaseExpiryAction: Hashable, Sendable {
         case kill
         /// The guard suspends all Postgres processes with SIGSTOP, which may take up to `within`. It kills
         /// them if they are still suspended after the time given by `for`.

@@ -106,7 +106,7 @@ final class LogWriter: Sendable {
     }
 
     private func put(_ entry: Entry) {
-        if !entry.fields.isEmpty, Systemd.tellJournal(entry.fields) { return }
+        if !entry.fields.isEmpty, Systemd.sendToJournal(entry.fields) { return }
         put(entry.line)
     }
 

@@ -16,7 +16,7 @@ public enum PageChecksum {
     ///
     /// - Parameter block: The page's block number, counted from the start of the relation and not from the
     ///   start of the segment file.
-    public static func holds(for page: ArraySlice<UInt8>, block: UInt32) -> Bool {
+    public static func hasValidChecksum(for page: ArraySlice<UInt8>, block: UInt32) -> Bool {
         // Postgres's algorithm mixes in two extra rows of zeros after the page's content.
         var words = [UInt32](repeating: 0, count: page.count / 4 + 2 * seeds.count)
         let (stored, upper) = words.withUnsafeMutableBytes { bytes in

@@ -20,12 +20,12 @@ public enum ProcessTable {
         public let command: String
 
         /// A process's PID and start time, which together identify the process even after PIDs are reused.
-        public struct Name: Hashable, Sendable {
+        public struct ProcessIdentity: Hashable, Sendable {
             public let pid: Int32
             public let startTime: UInt64
         }
 
-        public var name: Name { Name(pid: pid, startTime: startTime) }
+        public var name: ProcessIdentity { ProcessIdentity(pid: pid, startTime: startTime) }
 
         /// Compares only the PID and the start time, because a process remains the same process when its
         /// state or its parent changes.
@@ -34,7 +34,7 @@ public enum ProcessTable {
 
     /// The error that `killAll` throws if processes are still alive at the deadline, typically because they
     /// are blocked in the kernel (state D).
-    public struct Survivors: Error, CustomStringConvertible {
+    public struct SurvivingProcessesError: Error, CustomStringConvertible {
         public let directory: String
         public let processes: [Entry]
         public var description: String {
@@ -45,7 +45,7 @@ public enum ProcessTable {
 
     /// Returns the process with the given PID, or nil if there is none.
     public static func entry(_ pid: Int32) -> Entry? {
-        guard let line = StatusLine(pid), let owner = try? Files.owner(of: "/proc/\(pid)"),
+        guard let line = ProcStatLine(pid), let owner = try? Files.owner(of: "/proc/\(pid)"),
             let state = line[.state].first, let parent = Int32(line[.parent]),
             let start = UInt64(line[.startTime])
         else { return nil }
@@ -55,7 +55,7 @@ public enum ProcessTable {
 
     /// The parsed content of /proc/PID/stat, which has the form "pid (command) state ppid …". The line is
     /// split as bytes for speed, because every process on the machine may be read while clients are waiting.
-    private struct StatusLine {
+    private struct ProcStatLine {
         /// The fields that are used, with their numbers from proc_pid_stat(5).
         enum Field: Int { case state = 3, parent = 4, startTime = 22 }
 
@@ -144,7 +144,7 @@ public enum ProcessTable {
     /// as its own working directory.
     ///
     /// - Returns: The number of processes that were signalled.
-    /// - Throws: `Survivors` if processes remain at the deadline. The caller must then assume that Postgres
+    /// - Throws: `SurvivingProcessesError` if processes remain at the deadline. The caller must then assume that Postgres
     ///   is still alive.
     @discardableResult
     public static func killAll(inDirectory directory: String, uid: UInt32, until deadline: Deadline) throws
@@ -155,7 +155,7 @@ public enum ProcessTable {
             let alive = try processes(inDirectory: directory).filter { $0.pid != getpid() }
             let ours = alive.filter { $0.uid == uid }
             if ours.isEmpty { return signalled.count }
-            if deadline.isPast { throw Survivors(directory: directory, processes: ours) }
+            if deadline.isPast { throw SurvivingProcessesError(directory: directory, processes: ours) }
             for signal in [SIGSTOP, SIGKILL] {
                 for entry in ours { try ProcessHandle(entry)?.signal(signal) }
             }

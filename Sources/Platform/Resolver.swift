@@ -10,7 +10,7 @@ public final class Resolver {
     public static let pendingLimit = 64
 
     /// The result of resolving a host name.
-    public struct Answer: Sendable {
+    public struct LookupResult: Sendable {
         /// The host's addresses. The array is empty if the name has never been resolved successfully.
         public let addresses: [SocketAddress]
         /// The reason why the lookup failed, or nil if it succeeded. After a failure, `addresses` holds the
@@ -20,8 +20,8 @@ public final class Resolver {
 
     private let worker: WorkerThread
     public private(set) var lastGood: [String: [SocketAddress]] = [:]
-    private var memory: AddressMemory?
-    private var waiting: [String: [(port: UInt16, completion: (Answer) -> Void)]] = [:]
+    private var memory: AddressCache?
+    private var waiting: [String: [(port: UInt16, completion: (LookupResult) -> Void)]] = [:]
 
     /// Starts the resolver thread.
     ///
@@ -29,15 +29,15 @@ public final class Resolver {
     ///   nil to keep them only in memory.
     public init(loop: EventLoop, memory: String? = nil) throws(SystemError) {
         worker = try WorkerThread(name: "resolver", loop: loop, capacity: Self.pendingLimit)
-        self.memory = memory.map(AddressMemory.init)
+        self.memory = memory.map(AddressCache.init)
         lastGood = self.memory?.known ?? [:]
     }
 
     /// Resolves `host`, and calls `completion` on the event loop. For a numeric address, `completion` is
     /// called before this method returns.
-    public func resolve(_ host: String, port: UInt16, _ completion: @escaping (Answer) -> Void) {
+    public func resolve(_ host: String, port: UInt16, _ completion: @escaping (LookupResult) -> Void) {
         if let address = SocketAddress(host: host, port: port) {
-            return completion(Answer(addresses: [address], failure: nil))
+            return completion(LookupResult(addresses: [address], failure: nil))
         }
         let running = waiting[host] != nil
         waiting[host, default: []].append((port, completion))
@@ -67,22 +67,22 @@ public final class Resolver {
 
     /// Resolves `host` on the calling thread, without using the cache. This function blocks, so it must not
     /// be called on the event loop's thread.
-    public static func addresses(of host: String, port: UInt16) -> Answer {
+    public static func addresses(of host: String, port: UInt16) -> LookupResult {
         if let address = SocketAddress(host: host, port: port) {
-            return Answer(addresses: [address], failure: nil)
+            return LookupResult(addresses: [address], failure: nil)
         }
         let found = lookUp(host)
-        return Answer(addresses: found.addresses.map { $0.withPort(port) }, failure: found.failure)
+        return LookupResult(addresses: found.addresses.map { $0.withPort(port) }, failure: found.failure)
     }
 
-    private func finish(_ host: String, _ result: Answer) {
+    private func finish(_ host: String, _ result: LookupResult) {
         if result.failure == nil {
             lastGood[host] = result.addresses
             remember(host, result.addresses)
         }
         let known = lastGood[host] ?? []
         for (port, completion) in waiting.removeValue(forKey: host) ?? [] {
-            completion(Answer(addresses: known.map { $0.withPort(port) }, failure: result.failure))
+            completion(LookupResult(addresses: known.map { $0.withPort(port) }, failure: result.failure))
         }
     }
 
@@ -124,10 +124,10 @@ public final class Resolver {
     /// The value of EAI_NODATA, which glibc defines only with _GNU_SOURCE.
     private static let noData: Int32 = -5
 
-    private static func lookUp(_ host: String) -> Answer {
+    private static func lookUp(_ host: String) -> LookupResult {
         let (addresses, code) = forward(host)
         let problem = code == 0 ? "no address" : String(cString: gai_strerror(code))
-        return Answer(addresses: addresses, failure: addresses.isEmpty ? "\(host): \(problem)" : nil)
+        return LookupResult(addresses: addresses, failure: addresses.isEmpty ? "\(host): \(problem)" : nil)
     }
 
     private static func forward(_ host: String) -> (addresses: [SocketAddress], code: Int32) {

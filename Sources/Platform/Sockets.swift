@@ -17,7 +17,7 @@ public enum Sockets {
     }
 
     /// The result of a non-blocking read or write.
-    public enum Transfer: Equatable, Sendable {
+    public enum TransferResult: Equatable, Sendable {
         case bytes(Int)
         case wouldBlock
         /// The peer has closed the connection: a read reached the end of the stream, or a write found that
@@ -128,7 +128,7 @@ public enum Sockets {
 
     /// Returns whether a process listens on the Unix socket at `path`. A listener that is too busy to accept
     /// the connection also counts.
-    public static func answers(_ path: String) -> Bool {
+    public static func hasListener(_ path: String) -> Bool {
         do {
             close(try connect(to: .unix(path)))
             return true
@@ -216,20 +216,24 @@ public enum Sockets {
 
     /// Reads the bytes that are currently available on the socket into `buffer`.
     public static func read(_ fd: Int32, into buffer: UnsafeMutableRawBufferPointer) throws(SystemError)
-        -> Transfer
+        -> TransferResult
     {
         try transfer("read") { recv(fd, buffer.baseAddress, buffer.count, 0) }
     }
 
     /// Writes as many of `bytes` as fit into the socket's send buffer. If the peer has disconnected, the
     /// result is `.closed` and no SIGPIPE is raised.
-    public static func write(_ fd: Int32, _ bytes: UnsafeRawBufferPointer) throws(SystemError) -> Transfer {
+    public static func write(_ fd: Int32, _ bytes: UnsafeRawBufferPointer) throws(SystemError)
+        -> TransferResult
+    {
         if bytes.isEmpty { return .bytes(0) }
         return try transfer("write") { send(fd, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL)) }
     }
 
     /// Writes as many of `bytes` as fit into the socket's send buffer.
-    public static func write(_ fd: Int32, _ bytes: some Collection<UInt8>) throws(SystemError) -> Transfer {
+    public static func write(_ fd: Int32, _ bytes: some Collection<UInt8>) throws(SystemError)
+        -> TransferResult
+    {
         let copy = Array(bytes)
         return try transfer("write") {
             copy.withUnsafeBytes { send(fd, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL)) }
@@ -240,7 +244,7 @@ public enum Sockets {
     /// written.
     public static func shutdownWriting(_ fd: Int32) { _ = shutdown(fd, Int32(SHUT_WR)) }
 
-    private static func transfer(_ call: String, _ body: () -> Int) throws(SystemError) -> Transfer {
+    private static func transfer(_ call: String, _ body: () -> Int) throws(SystemError) -> TransferResult {
         while true {
             let count = body()
             if count > 0 { return .bytes(count) }

@@ -38,7 +38,7 @@ public enum StandardOutput {
     }
 
     public static func write(_ text: String) { write(text, to: STDOUT_FILENO) }
-    public static func complain(_ text: String) { write(text, to: STDERR_FILENO) }
+    public static func writeToStandardError(_ text: String) { write(text, to: STDERR_FILENO) }
 
     /// Whether standard output is a terminal.
     public static var isTerminal: Bool { isatty(STDOUT_FILENO) == 1 }

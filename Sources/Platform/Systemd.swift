@@ -20,7 +20,7 @@ public enum Systemd {
     /// Sends one entry to the systemd journal. Each of `fields` has the form `NAME=value`.
     ///
     /// - Returns: False if the entry could not be sent.
-    static func tellJournal(_ fields: [[UInt8]]) -> Bool {
+    static func sendToJournal(_ fields: [[UInt8]]) -> Bool {
         var bytes = fields.flatMap(\.self)
         return bytes.withUnsafeMutableBytes { buffer in
             var start = 0

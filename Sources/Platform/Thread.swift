@@ -18,7 +18,7 @@ public struct Thread: Sendable {
     private let handle: pthread_t
 
     /// The thread's name and body, boxed so that they can be passed through `pthread_create`.
-    private final class Start: Sendable {
+    private final class ThreadStartContext: Sendable {
         let name: String
         let body: @Sendable () -> Void
         init(name: String, body: @escaping @Sendable () -> Void) {
@@ -37,7 +37,7 @@ public struct Thread: Sendable {
         name: String, stackBytes: Int = standardStackBytes,
         _ body: @escaping @Sendable () -> Void
     ) throws(SystemError) -> Thread {
-        let start = Unmanaged.passRetained(Start(name: name, body: body))
+        let start = Unmanaged.passRetained(ThreadStartContext(name: name, body: body))
         var handle = pthread_t()
         let error = clinux_start_thread(&handle, stackBytes, Self.enter, start.toOpaque())
         if error != 0 {
@@ -50,7 +50,7 @@ public struct Thread: Sendable {
     private static let enter: @convention(c) (UnsafeMutableRawPointer?) -> UnsafeMutableRawPointer? = {
         argument in
         guard let argument else { return nil }
-        let start = Unmanaged<Start>.fromOpaque(argument).takeRetainedValue()
+        let start = Unmanaged<ThreadStartContext>.fromOpaque(argument).takeRetainedValue()
         clinux_name_thread(start.name)
         start.body()
         return nil

@@ -15,7 +15,7 @@ internal import Glibc
 /// this.
 public struct TwoSlotFile: Sendable {
     /// The result of reading both slots at startup.
-    public enum Loaded: Equatable, Sendable {
+    public enum LoadResult: Equatable, Sendable {
         /// Neither slot file exists, so no state was ever stored.
         case empty
         /// At least one slot is valid, and this is the newest valid payload. If the other slot is invalid,
@@ -33,7 +33,7 @@ public struct TwoSlotFile: Sendable {
     private static let headerBytes = 32
 
     /// The result of reading one slot file.
-    enum Slot {
+    enum SlotContent {
         case missing
         case good(payload: [UInt8], sequence: UInt64)
         case bad(String)
@@ -52,8 +52,8 @@ public struct TwoSlotFile: Sendable {
     ///
     /// - Throws: A `SystemError` if an existing slot cannot be read, for example because of permissions or an
     ///   I/O error. The state is then unknown but not lost, so the caller should retry.
-    public mutating func load() throws(SystemError) -> Loaded {
-        var slots: [Slot] = []
+    public mutating func load() throws(SystemError) -> LoadResult {
+        var slots: [SlotContent] = []
         for path in paths { slots.append(try Self.read(path)) }
         next = nil
         switch (slots[0], slots[1]) {
@@ -129,7 +129,7 @@ public struct TwoSlotFile: Sendable {
         try system("fsync", path) { fsync(fd) }
     }
 
-    private static func damage(_ slot: Slot) -> String? {
+    private static func damage(_ slot: SlotContent) -> String? {
         if case .bad(let reason) = slot { reason } else { nil }
     }
 
@@ -140,7 +140,7 @@ public struct TwoSlotFile: Sendable {
         return bytes + payload
     }
 
-    private static func read(_ path: String) throws(SystemError) -> Slot {
+    private static func read(_ path: String) throws(SystemError) -> SlotContent {
         let bytes: [UInt8]
         do {
             bytes = try Files.readAll(path, limit: headerBytes + payloadLimit)
@@ -152,7 +152,7 @@ public struct TwoSlotFile: Sendable {
         return decode(bytes, of: path)
     }
 
-    static func decode(_ bytes: [UInt8], of path: String) -> Slot {
+    static func decode(_ bytes: [UInt8], of path: String) -> SlotContent {
         guard bytes.count >= headerBytes else {
             return .bad("\(path): only \(bytes.count) bytes, incompletely written")
         }

@@ -12,7 +12,7 @@ struct LoopConfined<Value>: @unchecked Sendable {
 public final class WorkerThread: Sendable {
     /// The error that `submit` throws if `capacity` jobs are already queued. Either the thread is stuck, or
     /// the caller submits jobs too fast.
-    public struct Overloaded: Error, CustomStringConvertible {
+    public struct QueueFullError: Error, CustomStringConvertible {
         public let thread: String
         public let capacity: Int
         public var description: String {
@@ -29,7 +29,7 @@ public final class WorkerThread: Sendable {
 
     /// Starts the worker thread.
     ///
-    /// - Parameter capacity: The number of jobs that may be queued before `submit` throws `Overloaded`.
+    /// - Parameter capacity: The number of jobs that may be queued before `submit` throws `QueueFullError`.
     public init(name: String, loop: EventLoop, capacity: Int = 64) throws(SystemError) {
         let jobs = try MessageQueue<@Sendable () -> Void>(capacity: capacity)
         self.name = name
@@ -52,14 +52,14 @@ public final class WorkerThread: Sendable {
     /// to that thread.
     public func submit<Result: Sendable>(
         _ job: @escaping @Sendable () -> Result, then completion: @escaping (Result) -> Void
-    ) throws(Overloaded) {
+    ) throws(QueueFullError) {
         let loop = self.loop
         let confined = LoopConfined(value: completion)
         let accepted = jobs.push {
             let result = job()
             loop.post { confined.value(result) }
         }
-        if !accepted { throw Overloaded(thread: name, capacity: capacity) }
+        if !accepted { throw QueueFullError(thread: name, capacity: capacity) }
     }
 
     /// Queues a job that may hang. `completion` is called exactly once: with the job's result, or with nil if
@@ -67,7 +67,7 @@ public final class WorkerThread: Sendable {
     public func submit<Result: Sendable>(
         _ job: @escaping @Sendable () -> Result, until deadline: Deadline,
         then completion: @escaping (Result?) -> Void
-    ) throws(Overloaded) {
+    ) throws(QueueFullError) {
         var isOver = false
         let conclude = { (result: Result?) in
             guard !isOver else { return }

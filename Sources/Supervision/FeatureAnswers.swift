@@ -77,7 +77,7 @@ extension Node {
     /// the cluster's source, but is allowed only if no reachable voter with valid data could lead instead.
     private var mayCloneAsLeader: Bool {
         electoralDocument?.followsSource == true && (store.data.state != .valid || holdsOtherSystem)
-            && foreignSystem == nil && nextHead == nil
+            && foreignSystem == nil && nextStandbyClusterLeader == nil
     }
 }
 
@@ -89,23 +89,23 @@ extension Node {
 
     /// Whether this member is the leader of a cluster without a primary, and maintains the cluster document
     /// in the primary's place. Normally false.
-    var leadsWithoutPrimary: Bool { headsStandbyCluster }
+    var leadsWithoutPrimary: Bool { isStandbyClusterLeader }
 
     /// What the leader last saw of the external server, in the form of a primary's heartbeat. Normally nil.
-    var externalBeacon: Beacon? { sourceBeacon }
+    var externalBeacon: PrimaryAnnouncement? { sourceBeacon }
 
     /// Returns where the WAL ends that the cluster received from an external server before it became
     /// independent. Normally nil.
-    func externalWALEnd(_ document: ClusterDocument) -> Position? { document.source?.end }
+    func externalWALEnd(_ document: ClusterDocument) -> WALPosition? { document.source?.end }
 
     /// Returns the reason not to promote a member whose WAL ends at `lsn`, if that is before
     /// `externalWALEnd`. Normally nil.
     func missingExternalWAL(beyond lsn: LSN, _ document: ClusterDocument) -> String? {
-        lackOfSourceWAL(at: lsn, document)
+        document.lackOfSourceWAL(at: lsn)
     }
 
     /// Returns where the WAL ends in the earlier data to which the cluster has returned. Normally nil.
-    func restoredWALEnd(_ document: ClusterDocument) -> Position? {
+    func restoredWALEnd(_ document: ClusterDocument) -> WALPosition? {
         document.upgrade.flatMap { $0.phase == .rolledBack ? $0.stoppedAt : nil }
     }
 }
@@ -131,7 +131,7 @@ extension Node {
 // MARK: What do the features add to the core's messages and orders?
 
 extension Node {
-    func complete(_ answer: inout FreezeAnswer) { answer.system = systemToTell }
+    func complete(_ answer: inout FreezeAnswer) { answer.system = reportedSystemIdentifier }
 
     func complete(_ plan: inout PromotionPlan) { plan.slots = slotsToInherit }
 

@@ -2,7 +2,7 @@ import Consensus
 
 /// Routes an operator's command to the member that must handle it, and returns the answer to the operator.
 extension Node {
-    mutating func take(_ command: Command, _ request: RequestID) {
+    mutating func handle(_ command: Command, _ request: RequestID) {
         switch command {
         case .switchover, .signalSwitchover, .promoteCluster: requests.willBeRepeated(request)
         case .demoteCluster:
@@ -14,14 +14,14 @@ extension Node {
         }
         switch command.route {
         case .leader: ask(command, request)
-        case .member(me): takeRestart(.request(request))
+        case .member(me): handleRestart(.request(request))
         case .member(let member): askMember(member, command, request)
-        case .here where command == .signalSwitchover: takeSignal(request)
+        case .here where command == .signalSwitchover: handleSwitchoverSignal(request)
         case .here: answer(request, decision(on: command))
         }
     }
 
-    mutating func refuse(_ request: RequestID, _ reason: String) {
+    private mutating func refuse(_ request: RequestID, _ reason: String) {
         answer(request, .refused(reason))
     }
 
@@ -35,11 +35,11 @@ extension Node {
 
     /// Handles the command locally if this node is the Raft leader, and otherwise forwards it to the leader.
     mutating func ask(_ command: Command, _ request: RequestID) {
-        if isLeader { return answer(request, judge(command)) }
+        if isLeader { return answer(request, handleLeaderCommand(command)) }
         guard let leader = raft.leader, !isForsaken, duplicates.original == nil, isMember(identity) else {
             let hint =
                 "the cluster has no leader now: "
-                + (forsakenReason ?? "a failover starts automatically as soon as a majority of the voters "
+                + (noMajorityAdvice ?? "a failover starts automatically as soon as a majority of the voters "
                     + "can be reached; see `matriarch status`")
             return answer(request, .tryAgain(hint))
         }
@@ -62,18 +62,22 @@ extension Node {
         send(.command(id: id, command), to: .member(member))
     }
 
-    private var workDeadline: Instant { now + settings.stopTimeout + Requests.Restart.forwardTimeout }
+    private var workDeadline: Instant {
+        now + settings.stopTimeout + PendingRequests.RestartRequest.forwardTimeout
+    }
 
-    mutating func takeForwarded(_ command: Command, id: UInt64, from sender: Sender, on channel: Channel?) {
+    mutating func handleForwarded(
+        _ command: Command, id: UInt64, from sender: Sender, on channel: InboundLinkID?
+    ) {
         guard let channel else { return }
-        if command.route == .member(me) { return takeRestart(.forwarded(id, channel)) }
+        if command.route == .member(me) { return handleRestart(.forwarded(id, channel)) }
         var verdict = CommandAnswer.tryAgain(
             "the command was forwarded to \(me), but \(me) is not the leader now. Repeat the command")
-        if isLeader, command.route == .leader { verdict = judge(command) }
+        if isLeader, command.route == .leader { verdict = handleLeaderCommand(command) }
         send(.commandAnswer(id: id, verdict), to: .channel(channel))
     }
 
-    mutating func takeAnswer(_ verdict: CommandAnswer, id: UInt64) {
+    mutating func handleAnswer(_ verdict: CommandAnswer, id: UInt64) {
         var verdict = verdict
         verdict.reasonCode = verdict.reasonCode ?? verdict.reason.map(ReasonCode.init(released:))
         if let request = requests.answered(id: id) { answer(request, verdict) }
@@ -93,7 +97,7 @@ extension Node {
         }
     }
 
-    private mutating func judge(_ command: Command) -> CommandAnswer {
+    private mutating func handleLeaderCommand(_ command: Command) -> CommandAnswer {
         var answer = decision(on: command)
         if answer.verdict == .accepted { answer.document = raft.hard.acceptedVersion }
         return answer
@@ -111,35 +115,36 @@ extension Node {
         case _ where view.refusesWrites && command.needsPrimary:
             return .refused("this command is refused, because it needs a primary: \(StandbySource.refusal)")
         case (.forceQuorum(let region, let missing, let consent), _):
-            return judgeNewGeneration(in: region, without: missing, consent)
+            return handleForceQuorumCommand(in: region, without: missing, consent)
         case (_, nil): return .tryAgain("no cluster yet")
         case (.switchover(let target, let region, let dryRun, let reason), let document?):
-            return judgeSwitchover(to: target, movingTo: region, dryRun: dryRun, reason, document)
-        case (.callOff, let document?): return judgeCallOff(document)
+            return handleSwitchoverCommand(to: target, movingTo: region, dryRun: dryRun, reason, document)
+        case (.callOff, let document?): return handleAbortSwitchoverCommand(document)
         case (.forceFailover(let target, let consent), let document?):
-            return judgeForcedFailover(to: target, consent, document)
+            return handleForcedFailoverCommand(to: target, consent, document)
         case (.removeMember(let member), let document?): return handle(.remove, of: member, document)
         case (.promoteVoter(let member), let document?): return handle(.promoteVoter, of: member, document)
         case (.demoteVoter(let member), let document?): return handle(.demoteVoter, of: member, document)
-        case (.pause(let length, let until), let document?): return judgePause(length, until, document)
-        case (.resume, let document?): return judgeResume(document)
-        case (.configure(let change), let document?): return judgeSettings(change, document)
-        case (.secure(let change), let document?): return judgeSecurity(change, document)
-        case (.backup(let change), let document?): return judgeBackup(change, document)
-        case (.schedule(let change), let document?): return judgeSchedule(change, document)
-        case (.release(let dryRun), let document?): return judgeRelease(dryRun: dryRun, document)
-        case (.upgrade(let request), let document?): return judgeUpgrade(request, document)
+        case (.pause(let length, let until), let document?):
+            return handlePauseCommand(length, until, document)
+        case (.resume, let document?): return handleResumeCommand(document)
+        case (.configure(let change), let document?): return handleSettingsCommand(change, document)
+        case (.secure(let change), let document?): return handleSecurityCommand(change, document)
+        case (.backup(let change), let document?): return handleBackupCommand(change, document)
+        case (.schedule(let change), let document?): return handleScheduleCommand(change, document)
+        case (.release(let dryRun), let document?): return handleReleaseCommand(dryRun: dryRun, document)
+        case (.upgrade(let request), let document?): return handleUpgradeCommand(request, document)
         case (.reinitialize(let member), let document?): return handle(.reinitialize, of: member, document)
         case (.promoteCluster(let dryRun, let force), let document?):
-            return judgePromotion(dryRun: dryRun, force: force, document)
+            return handlePromoteClusterCommand(dryRun: dryRun, force: force, document)
         case (.demoteCluster(let login, let dryRun), let document?):
-            return judgeDemotion(to: login, dryRun: dryRun, document)
+            return handleDemoteClusterCommand(to: login, dryRun: dryRun, document)
         case (.signalSwitchover, _), (.restartPostgres, _):
             return .refused("this command can't be forwarded: run it on the node that it applies to")
         }
     }
 
-    mutating func takeSignal(_ request: RequestID) {
+    private mutating func handleSwitchoverSignal(_ request: RequestID) {
         if isLeader { return ask(.switchover(target: nil, dryRun: false, reason: "signal"), request) }
         let lacksData = store.data.state == .valid ? nil : store.data.state.unfitness
         if let unfit = unfitToTakeOver ?? lacksData {

@@ -8,19 +8,22 @@ extension Node {
     /// - Parameter channel: the connection on which the message arrived if the sender opened it, and nil if
     ///   this node opened it.
     mutating func receive(
-        _ envelope: Envelope, from sender: Sender, at origin: LinkOrigin, on channel: Channel?
+        _ envelope: PeerMessage, from sender: Sender, at origin: SenderConnectionInfo,
+        on channel: InboundLinkID?
     ) {
         if let document, let cluster = envelope.cluster, cluster != document.clusterID {
             record(.wrongCluster, .warning, "\(sender.member) belongs to another cluster (\(cluster))")
             return
         }
-        pardonIfForced(envelope, from: sender, origin)
+        clearSuspicionIfQuorumForced(envelope, from: sender, origin)
         let place = whereabouts(of: sender, origin)
         if place == .doubtful || envelope.isFromDuplicate == true {
-            return turnAway(sender, origin, on: channel)
+            return rejectSuspectedDuplicate(sender, origin, on: channel)
         }
-        if place == .home, isMember(sender) { duplicates.heardAtHome(sender, at: now) }
-        if let verdict = envelope.duplicate, channel == nil, isMember(sender) { return take(verdict) }
+        if place == .home, isMember(sender) { duplicates.noteHeardAtRecordedAddress(sender, at: now) }
+        if let verdict = envelope.duplicate, channel == nil, isMember(sender) {
+            return handleDuplicateNotice(verdict)
+        }
         if duplicates.original != nil { return }
         if let channel { peers.linked(by: sender.member, on: channel) }
         if document?.isFormer(sender) == true, case .consensus(let message) = envelope.body,
@@ -28,36 +31,36 @@ extension Node {
         {
             return tellRemoved(channel)
         }
-        noteVoice(of: sender, nil)
+        noteSenderProcess(of: sender, nil)
         guard passesRollbackCheck(envelope, from: sender, isAtHome: place == .home, on: channel) else {
             return
         }
-        take(envelope, from: sender, on: channel)
+        handle(envelope, from: sender, on: channel)
     }
 
-    private mutating func take(_ envelope: Envelope, from sender: Sender, on channel: Channel?) {
+    private mutating func handle(_ envelope: PeerMessage, from sender: Sender, on channel: InboundLinkID?) {
         switch envelope.body {
-        case .join(let request): takeJoin(request, from: sender, on: channel)
-        case .joinAnswer(let answer): takeJoinAnswer(answer, from: sender)
-        case .founder(let hello): takeFounder(hello, from: sender, on: channel)
-        case .foundingProposal(let proposal): takeProposal(proposal, from: sender, on: channel)
-        case .foundingGrant(let cluster): takeGrant(cluster, from: sender)
+        case .join(let request): handleJoinRequest(request, from: sender, on: channel)
+        case .joinAnswer(let answer): handleJoinAnswer(answer, from: sender)
+        case .founder(let hello): handleFounderHello(hello, from: sender, on: channel)
+        case .foundingProposal(let proposal): handleBootstrapProposal(proposal, from: sender, on: channel)
+        case .foundingGrant(let cluster): handleBootstrapGrant(cluster, from: sender)
         case .consensus(let message):
             guard accepts(sender, message), !isBarredByBinding(message, from: sender) else { return }
             // A vote counts only if it arrives on the connection that this candidate opened to the voter's
             // address in the cluster document (`channel` is then nil). This keeps a copy of the voter's
             // machine at another address from voting.
             if case .voteAnswer = message, channel != nil { return }
-            if raft.isOfThisGeneration(message) { attend(envelope, from: sender) }
-            drive(.received(message, from: sender))
+            if raft.isOfThisGeneration(message) { handleAttachments(envelope, from: sender) }
+            stepRaft(.received(message, from: sender))
         case .freeze(let term):
-            if isMember(sender) { takeFreeze(term, from: sender) }
+            if isMember(sender) { handleFreezeRequest(term, from: sender) }
         case .frozen(let answer):
             guard isMember(sender), isOfThisSystem(answer, from: sender.member) else { return }
             leadership?.promotion.heard(answer, from: sender.member)
         case .command(let id, let command):
-            if isMember(sender) { takeForwarded(command, id: id, from: sender, on: channel) }
-        case .commandAnswer(let id, let answer): takeAnswer(answer, id: id)
+            if isMember(sender) { handleForwarded(command, id: id, from: sender, on: channel) }
+        case .commandAnswer(let id, let answer): handleAnswer(answer, id: id)
         case .news:
             // A peer can remind this member of the alarms that its previous agent had raised. The reminder
             // is handled before the membership check, because a new machine has no committed cluster document
@@ -67,9 +70,9 @@ extension Node {
             }
             guard isMember(sender) else { return }
             if let report = envelope.report { hear(report, from: sender) }
-            noteVoice(of: sender, envelope.claim)
+            noteSenderProcess(of: sender, envelope.claim)
             if envelope.alarms != nil { compareAlarms(in: envelope, with: sender.member) }
-            if let word = envelope.rollCall { take(word, from: sender, on: channel) }
+            if let word = envelope.rollCall { handle(word, from: sender, on: channel) }
         case .question, .reply, .rolledBack: break
         }
     }
@@ -77,7 +80,7 @@ extension Node {
     /// Sends the committed cluster document to a former member. A node that was unreachable while it was
     /// removed, or dropped by `matriarch quorum force`, believes that it is a member until it sees this
     /// document.
-    private mutating func tellRemoved(_ channel: Channel?) {
+    private mutating func tellRemoved(_ channel: InboundLinkID?) {
         guard let channel, let entry = raft.hard.committed else { return }
         let offer = Message.offer(term: entry.version.term, entry, committed: entry.version)
         send(.consensus(offer), to: .channel(channel))
@@ -113,12 +116,12 @@ extension Node {
     /// Processes the data attached to a Raft message: the sender's status (`report`), the leader's
     /// announcement about the primary (`beacon`), and the leader's list of all members' status reports
     /// (`roster`).
-    private mutating func attend(_ envelope: Envelope, from sender: Sender) {
+    private mutating func handleAttachments(_ envelope: PeerMessage, from sender: Sender) {
         if let report = envelope.report { hear(report, from: sender) }
         compareAlarms(in: envelope, with: sender.member)
         guard var beacon = envelope.beacon, beacon.term >= raft.term else { return }
         if let system = beacon.system, system != document?.systemIdentifier {
-            beacon = Beacon(term: beacon.term, sequence: beacon.sequence)
+            beacon = PrimaryAnnouncement(term: beacon.term, sequence: beacon.sequence)
         }
         if let times = beacon.closing { switchover.heard(times, releasing: beacon.term, at: now) }
         if let position = beacon.final {
@@ -132,12 +135,12 @@ extension Node {
         writeTrail.heard(beacon, within: raft.timings.heartbeat, at: now)
         for line in envelope.roster ?? [] where line.member != me {
             peers.heard(line, at: now)
-            if let seen = line.witnessed { witness(seen) }
+            if let seen = line.witnessed { recordSeenSequence(seen) }
         }
     }
 
     mutating func hear(_ report: MemberReport, from sender: Sender) {
         remind(sender, whoReports: report)
-        peers.heard(HeardReport(member: sender.member, report: report, at: now, nonce: sender.nonce))
+        peers.heard(ReceivedMemberReport(member: sender.member, report: report, at: now, nonce: sender.nonce))
     }
 }

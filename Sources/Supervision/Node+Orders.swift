@@ -1,9 +1,9 @@
 import Consensus
 
-/// Updates the parts of the node when an order starts or finishes. An order (`PostgresOrder`) is an operation
+/// Updates the parts of the node when an order starts or finishes. An order (`PostgresOperation`) is an operation
 /// that the agent runs on the local Postgres, such as a start, a promotion or a clone.
 extension Node {
-    mutating func start(_ order: PostgresOrder) {
+    mutating func start(_ order: PostgresOperation) {
         switch order {
         case .startStandby(let configuration):
             slots.startingAsStandby()
@@ -104,7 +104,7 @@ extension Node {
         postgresReported(outcome.report)
     }
 
-    mutating func recordStart(of order: PostgresOrder) {
+    private mutating func recordStart(of order: PostgresOperation) {
         func announce(_ kind: EventKind) { record(kind, .info, "\(me) is \(order.kind.activity)") }
         switch order {
         case .checkpoint, .configure, .tendSlots, .archive, .makeRoom, .fetchWAL, .surveySource, .clients,

@@ -7,14 +7,14 @@ public import Consensus
 /// `step` applies one event, evaluates the rules until they have nothing more to do, and returns the effects
 /// that the caller must carry out.
 ///
-/// A node consists of parts, such as `Fence` and `Jobs`. Rules can read the whole node. Each part is changed
+/// A node consists of parts, such as `Fence` and `PostgresJobs`. Rules can read the whole node. Each part is changed
 /// only by the methods in its own file, and has no access to the node. This file and `Node+Orders.swift` pass
 /// each event to the parts that it concerns.
 public struct Node: Sendable {
     public private(set) var settings: NodeSettings
     let me: MemberID
     /// The identifier of this node's state directory. It tells apart machines that use the same member name.
-    let instance: Instance
+    let instance: StateDirectoryID
     /// A random number that identifies this run of the agent process.
     let nonce: BootNonce
     let startedAt: Instant
@@ -26,62 +26,62 @@ public struct Node: Sendable {
     // State that is stored in the state file, or is being written to that file.
     private(set) var raft: Raft<ClusterDocument>
     /// Values derived from the committed cluster document. They are recomputed after each commit.
-    private(set) var view: DocumentView
+    private(set) var view: DocumentCache
     var store: StateStore
     var rollback: RollbackDetector
-    var duplicates: DuplicateWatch
+    var duplicates: DuplicateMachineDetector
 
     // What the agent has observed of Postgres, the machine, the other members, and the guard
     // (`matriarch-guard`, the parent process of Postgres, which stops a primary whose lease has expired).
     var fence = Fence()
-    private(set) var renewals = Renewals()
-    var postgres = LocalPostgres()
-    var replay = ReplayPace()
+    private(set) var renewals = LeaseRenewalStats()
+    var postgres = LocalPostgresState()
+    var replay = ReplayRateEstimator()
     var peers: PeerTable
-    var health = Health()
-    var space = DiskSpace()
-    var readiness = Readiness()
-    var partner = PartnerWatch()
+    var health = PostgresHealthState()
+    var space = DiskSpaceTracker()
+    var readiness = ReadinessState()
+    var partner = PartnerSiteMonitor()
 
     // The state of work in progress.
-    var jobs = Jobs()
-    var bootstrap: Bootstrap
-    var joining: Joining
+    var jobs = PostgresJobs()
+    var bootstrap: BootstrapProgress
+    var joining: JoinProgress
     /// The state that belongs to this member's term as Raft leader; nil while the member is not the leader.
-    var leadership: Leadership?
-    var failover: Failover
-    var rollCall = RollCall()
-    var relocation: Relocation
+    var leadership: LeaderTermState?
+    var failover: FailoverState
+    var rollCall = RollCallAnswers()
+    var relocation: VoterAddressChange
     var switchover = Switchover()
-    var sessionMove: SessionMove?
-    /// The number of commands (`MoveOrder`) that this node has sent to the proxies to move client sessions.
+    var sessionMove: ClientSessionHandover?
+    /// The number of commands (`SessionMoveCommand`) that this node has sent to the proxies to move client sessions.
     var moveOrders: UInt64 = 0
-    var rejoin = Rejoin()
-    var syncReplication = SyncReplication()
-    var slots: Slots
-    var archiving = Archiving()
-    var upgrading: Upgrading
-    var requests = Requests()
-    var announcer = Announcer()
-    var alarms = Alarms()
-    var writeTrail = WriteTrail()
+    var rejoin = RejoinState()
+    var syncReplication = SyncReplicationTracker()
+    var slots: ReplicationSlotState
+    var archiving = ArchiveState()
+    var upgrading: LocalUpgradeState
+    var requests = PendingRequests()
+    var announcer = AnnouncementState()
+    var alarms = AlarmTracker()
+    var writeTrail = LastWriteTracker()
 
     // State that `step` itself maintains.
     private(set) var now: Instant
     private(set) var effects: [NodeEffect] = []
-    public private(set) var decision = Decision(rule: "start", reason: nil)
+    public private(set) var decision = RuleDecision(rule: "start", reason: nil)
     /// The time since which the rule named in `decision` has been chosen without interruption.
     private(set) var ruleSince: Instant
-    private var fitness = Fitness.unfit
-    private var pulse: Pulse
+    private var fitness = LeaderEligibility.unfit
+    private var pulse: RetryTimer
     private var hasExited = false
-    /// The time at which the caller must deliver the next `.tick` event. This value and `life` are stored
+    /// The time at which the caller must deliver the next `.tick` event. This value and `stateSequence` are stored
     /// rather than computed, because the caller reads both after every step.
     public private(set) var nextWake: Instant
     /// The state file's write numbers for this run of the agent: the number found at the start, and the
     /// newest on disk. Every message carries them, so that peers can detect a member restored from a
     /// snapshot.
-    public private(set) var life: StateSequence
+    public private(set) var stateSequence: StateSequence
 
     /// Creates a node from the contents of its state file.
     ///
@@ -114,26 +114,34 @@ public struct Node: Sendable {
         settings: NodeSettings, durable: DurableState, promise: Promise?, sameBoot: Bool, nonce: BootNonce,
         seed: UInt64, now: Instant, rules: [Rule]
     ) {
-        (self.settings, self.rules, self.nonce) = (settings, rules, nonce)
-        (me, instance) = (settings.member.id, durable.instance)
-        (self.now, startedAt, nextWake, ruleSince) = (now, now, now, now)
-        life = StateSequence(began: durable.sequence, reached: durable.sequence)
+        self.settings = settings
+        self.rules = rules
+        self.nonce = nonce
+        me = settings.member.id
+        instance = durable.instance
+        self.now = now
+        startedAt = now
+        nextWake = now
+        ruleSince = now
+        stateSequence = StateSequence(began: durable.sequence, reached: durable.sequence)
         raft = Raft(
             identity: Sender(member: me, instance: instance, nonce: nonce), hard: durable.hard,
             rememberedPromise: promise, sameBoot: sameBoot, heartbeat: settings.heartbeat, seed: seed,
             now: now)
-        view = DocumentView(durable.hard, for: me, instance)
+        view = DocumentCache(durable.hard, for: me, instance)
         store = StateStore(durable)
         rollback = RollbackDetector(seen: durable.witnesses)
-        (duplicates, addressAtStart) = (DuplicateWatch(original: durable.duplicateOf), view.mine?.peerAddress)
+        duplicates = DuplicateMachineDetector(original: durable.duplicateOf)
+        addressAtStart = view.mine?.peerAddress
         peers = PeerTable(now: now)
-        bootstrap = Bootstrap(grant: durable.grant, now: now)
-        joining = Joining(hintedPeers: durable.origin?.peers ?? [])
-        failover = Failover(pause: durable.hard.committed?.document.pause, now: now)
-        (slots, relocation) = (Slots(now: now), Relocation(binding: durable.binding))
-        upgrading = Upgrading(view.upgrade, now: now)
-        pulse = Pulse(now: now)
-        peers.admitPositions(of: systemToTell)
+        bootstrap = BootstrapProgress(grant: durable.grant, now: now)
+        joining = JoinProgress(hintedPeers: durable.origin?.peers ?? [])
+        failover = FailoverState(pause: durable.hard.committed?.document.pause, now: now)
+        slots = ReplicationSlotState(now: now)
+        relocation = VoterAddressChange(binding: durable.binding)
+        upgrading = LocalUpgradeState(view.upgrade, now: now)
+        pulse = RetryTimer(now: now)
+        peers.admitPositions(of: reportedSystemIdentifier)
     }
 
     /// The committed cluster document, or nil if the node has none yet. Actions on Postgres must be based on
@@ -162,7 +170,7 @@ public struct Node: Sendable {
     public mutating func reload(_ settings: NodeSettings) { self.settings = settings }
 
     /// Stores a measurement for the health checks. Unlike `step`, this method evaluates no rules.
-    public mutating func take(_ sample: CheckSample) { health.sampled(sample) }
+    public mutating func handle(_ sample: HealthCheckSample) { health.sampled(sample) }
 
     // MARK: processing one event
 
@@ -176,12 +184,12 @@ public struct Node: Sendable {
         noteWrites()
         handle(event)
         if now >= pulse.due { beat() }
-        judgeReadiness()
-        decideUntilContent()
+        evaluateReadiness()
+        runRulesUntilIdle()
         concludeStep()
         checkInvariants()
         nextWake = wakeDue
-        life = StateSequence(began: store.ledger.began, reached: store.ledger.reached)
+        stateSequence = StateSequence(began: store.ledger.began, reached: store.ledger.reached)
         defer { effects = [] }
         return effects
     }
@@ -196,11 +204,11 @@ public struct Node: Sendable {
 
     private mutating func handle(_ event: NodeEvent) {
         switch event {
-        case .tick: return drive(.tick)
+        case .tick: return stepRaft(.tick)
         case .received(let envelope, let sender, let channel, let origin):
             receive(envelope, from: sender, at: origin, on: channel)
         case .metNamesake(let agent, let origin, let dialled): metNamesake(agent, origin, dialled: dialled)
-        case .persisted(let token): settle(token)
+        case .persisted(let token): handleStateWritten(token)
         case .stateUnwritten(let error): store.writeFailed(error, at: now)
         case .guardReported(let report): guardReported(report)
         case .guardLost: guardLost()
@@ -219,9 +227,9 @@ public struct Node: Sendable {
         case .postgresNoted(let job, let text): orderNoted(job, text)
         case .proxiesAnswered(let number, let answers):
             changeSessionMove { [now] in $0.answered(number, by: answers, at: now) }
-        case .requested(let request, let command): take(command, request)
+        case .requested(let request, let command): handle(command, request)
         }
-        if !isExcluded, now >= raft.nextWake { drive(.tick) }
+        if !isExcluded, now >= raft.nextWake { stepRaft(.tick) }
     }
 
     /// Runs the periodic tasks, most of which resend requests that have not been answered yet.
@@ -230,14 +238,14 @@ public struct Node: Sendable {
         let isBusy =
             isOpening || switchover.isRunning || document == nil && !isKeptWaiting || absentees != nil
         pulse.beat(at: now, heartbeat: raft.timings.heartbeat, isBusy: isBusy)
-        guard duplicates.original == nil else { return speakAsDuplicate() }
+        guard duplicates.original == nil else { return sendDuplicateHeartbeat() }
         seekMovedVoters()
         seekCluster()
         seekVerdict()
         callRoll()
-        callOtherVoters()
+        broadcastReportToVoters()
         askForFreezes()
-        boundPromotion()
+        enforcePromotionTimeout()
         failover.repeatFreezeAnswer()
         expireCommands()
         watchUpgrade()
@@ -247,7 +255,7 @@ public struct Node: Sendable {
     /// The maximum number of actions in one step. Reaching it means that two rules keep undoing each other.
     private static let decisionLimit = 24
 
-    private mutating func decideUntilContent() {
+    private mutating func runRulesUntilIdle() {
         for _ in 0..<Node.decisionLimit {
             countFrozen()
             watchSyncStandbys()
@@ -268,7 +276,7 @@ public struct Node: Sendable {
         for rule in rules where rule.applies(self) {
             let action = rule.action(self)
             if rule.name != decision.rule { ruleSince = now }
-            decision = Decision(rule: rule.name, reason: action.reason)
+            decision = RuleDecision(rule: rule.name, reason: action.reason)
             return action
         }
         return .wait(nil)
@@ -282,13 +290,13 @@ public struct Node: Sendable {
         noteFollowing()
         observeHealth()
         rejoin.observe(store.data.state)
-        tellDurability()
+        recordDurabilityChange()
         announce()
     }
 
     private var wakeDue: Instant {
         var wake = isExcluded ? pulse.latest : min(pulse.latest, raft.nextWake)
-        if let instant = demotionDue { wake = min(wake, instant) }
+        if let instant = leaseShutdownDue { wake = min(wake, instant) }
         if let instant = sessionMove?.wake { wake = min(wake, instant) }
         return max(wake, now)
     }
@@ -315,14 +323,14 @@ public struct Node: Sendable {
 
     /// Passes an event to Raft and carries out Raft's effects immediately. Event handlers call this method
     /// partway through their own work, so the position of the call within a handler matters.
-    mutating func drive(_ event: Raft<ClusterDocument>.Event) {
+    mutating func stepRaft(_ event: Raft<ClusterDocument>.Event) {
         guard !isExcluded else { return }
         announcer.roundBegan()
         let (former, generation) = (raft.hard.committed, raft.generation)
         let ordered = raft.step(event, at: now)
         if raft.generation != generation { rollback.generationChanged() }
         if view.isOutdated(by: raft.hard) {
-            view = DocumentView(raft.hard, for: me, instance)
+            view = DocumentCache(raft.hard, for: me, instance)
             if let former { noteLostBranches(of: former) }
             if former?.document.generation != document?.generation { archiving.generationChanged() }
             followUpgrade(after: former?.document)
@@ -351,10 +359,10 @@ public struct Node: Sendable {
     /// Tells Raft whether this member may stand for election, and its rank, which sets how long it waits
     /// first.
     private mutating func reportFitness() {
-        let current = Fitness(mayLead: unfit == nil, rank: electionRank)
+        let current = LeaderEligibility(mayLead: unfit == nil, rank: electionRank)
         guard current != fitness else { return }
         fitness = current
-        drive(.fitnessChanged(current))
+        stepRaft(.fitnessChanged(current))
     }
 
     /// Lets this member take part in elections again after it was excluded as restored from a snapshot or as
@@ -363,12 +371,13 @@ public struct Node: Sendable {
         rollback.generationChanged()
         duplicates.forgetOriginal()
         fitness = .unfit
-        drive(.fitnessChanged(fitness))
-        drive(.guardChanged(fence.report.map { $0.epoch.map { .armed(epoch: $0) } ?? .disarmed } ?? .unknown))
+        stepRaft(.fitnessChanged(fitness))
+        stepRaft(
+            .guardChanged(fence.report.map { $0.epoch.map { .armed(epoch: $0) } ?? .disarmed } ?? .unknown))
     }
 
     private mutating func elected(in term: Term) {
-        leadership = Leadership(
+        leadership = LeaderTermState(
             term: term, startedAt: now, detectedAt: peers.campaignSince ?? now, lastHeard: peers.leaderHeardAt
         )
         peers.elected()
@@ -412,7 +421,7 @@ public struct Node: Sendable {
         let before = fence.report
         fence.reported(report)
         postgres.guardChanged(isAlive: report.isPostgresAlive)
-        drive(.guardChanged(report.epoch.map { .armed(epoch: $0) } ?? .disarmed))
+        stepRaft(.guardChanged(report.epoch.map { .armed(epoch: $0) } ?? .disarmed))
         if report.isSuspended, before?.isSuspended != true {
             writeTrail.suspended(at: now)
             if let round = jobs[.archive] { emit(.cancelOrder(round.id)) }
@@ -432,7 +441,7 @@ public struct Node: Sendable {
     private mutating func guardLost() {
         fence.lost(at: now)
         postgres.guardChanged(isAlive: nil)
-        drive(.guardChanged(.unknown))
+        stepRaft(.guardChanged(.unknown))
         record(
             .guardLost, .warning,
             "matriarch-guard, which supervises Postgres, does not answer. Until it does, \(me) can't be "
@@ -441,7 +450,7 @@ public struct Node: Sendable {
 
     private mutating func postgresDied(_ report: GuardReport, wasSeenAlive: Bool) {
         postgres.died()
-        replay = ReplayPace()
+        replay = ReplayRateEstimator()
         fence.postgresIsGone()
         slots.postgresDied()
         readiness.postgresDied(at: now)
@@ -450,7 +459,7 @@ public struct Node: Sendable {
         // that this leader's Postgres had been accepting clients.
         guard wasSeenAlive || leadership?.primary.openedAt != nil else { return }
         leadership?.primary.died(at: now)
-        drive(.beat)
+        stepRaft(.beat)
         let round = raft.newestRound
         leadership?.primary.announcedDeath(in: round)
         let how = report.lastExit.map { ": \($0)" } ?? ""

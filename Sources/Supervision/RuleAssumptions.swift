@@ -13,7 +13,7 @@ extension Assumption {
     static let noDeposedPrimary = Assumption(
         "Postgres does not run under a term that another leader has ended, or in an abandoned promotion.",
         ensuredBy: [.overthrown, .promotionAbandoned],
-        holds: { !$0.fence.isAlive || !$0.isOverthrown && !$0.isPromotionOrphaned })
+        holds: { !$0.fence.isPostgresAlive || !$0.isOverthrown && !$0.isPromotionOrphaned })
 
     static let notSuspended = Assumption(
         "Postgres is not suspended after the expiry of its lease.",
@@ -42,7 +42,7 @@ extension Assumption {
 
     static let setAsideDataIsStopped = Assumption(
         "Postgres does not run on data from the other side of a major upgrade.",
-        ensuredBy: [.stopOtherSystem], holds: { !$0.isDataSetAside || !$0.fence.isAlive })
+        ensuredBy: [.stopOtherSystem], holds: { !$0.isDataSetAside || !$0.fence.isPostgresAlive })
 
     static let notLeadingDemotion = Assumption(
         "While the cluster is being demoted, this member is neither its leader nor its last primary.",
@@ -60,7 +60,7 @@ extension Assumption {
     static let noUnarmedPrimary = Assumption(
         "Postgres does not run as a primary without the guard's permission.",
         ensuredBy: [.killUnarmed],
-        holds: { $0.postgres.state != .primary || !$0.fence.isAlive || $0.fence.armedEpoch != nil })
+        holds: { $0.postgres.state != .primary || !$0.fence.isPostgresAlive || $0.fence.armedEpoch != nil })
 
     static let noUpgradeHoldsClients = Assumption(
         "No major upgrade is holding the clients.",
@@ -74,7 +74,7 @@ extension Assumption {
         "Outside a switchover, the current primary's guard is armed and its Postgres runs as a primary.",
         ensuredBy: [.awaitLease, .awaitPrimary],
         holds: {
-            !$0.holdsPrimacy || $0.switchover.isRunning
+            !$0.isCurrentPrimary || $0.switchover.isRunning
                 || $0.fence.armedEpoch == $0.raft.term && $0.postgres.state == .primary
         })
 
@@ -84,7 +84,7 @@ extension Assumption {
 
     static let notPrimary = Assumption(
         "This member is not the primary of the current term.",
-        ensuredBy: [.primary], holds: { !$0.holdsPrimacy })
+        ensuredBy: [.primary], holds: { !$0.isCurrentPrimary })
 
     static let followerIsNotFrozen = Assumption(
         "Unless this member is the leader, it is not frozen for a failover, so it may receive WAL.",
@@ -116,7 +116,8 @@ extension Assumption {
         "A standby that receives no WAL knows where its WAL ends, and has a fresh heartbeat of the primary.",
         ensuredBy: [.awaitSettled, .awaitPrimaryWord],
         holds: {
-            $0.postgres.report?.gate != .closed || $0.postgres.report?.settled != nil && $0.hasPrimaryBeacon
+            $0.postgres.report?.gate != .closed
+                || $0.postgres.report?.finalWALPosition != nil && $0.hasPrimaryBeacon
         })
 
     static let notDiverged = Assumption(

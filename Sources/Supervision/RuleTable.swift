@@ -17,17 +17,20 @@ extension RulePhase {
 
     /// These phases come first, so that nothing can delay the fencing of a primary.
     private static let protection: [RulePhase] = [
-        // Beside the rules: `speakAsDuplicate` and `seekVerdict` call the peers of an excluded member, and
+        // Beside the rules: `sendDuplicateHeartbeat` and `seekVerdict` call the peers of an excluded member, and
         // `reportFitness` tells Raft whether this member may stand for election.
         RulePhase(
             "check the guard and this machine's identity",
-            [.guardGone, .stoppedWithoutGuard, .guardUnknown, .duplicateMachine, .rolledBackFence, .rolledBack]
+            [
+                .guardGone, .stoppedWithoutGuard, .guardUnknown, .duplicateMachine, .rolledBackFence,
+                .rolledBack,
+            ]
         ),
         // Beside the rules: `renewGuard` passes each renewal of the lease to the guard.
         RulePhase(
             "fence a primary that has lost its term", assumes: [.guardHasReported, .notExcluded],
             [.leftInVain, .overthrown, .promotionAbandoned, .leaseEnding, .disarmTheDead]),
-        // Beside the rules: `callOtherVoters` and `giveHeadStart` let a suspended primary campaign first.
+        // Beside the rules: `broadcastReportToVoters` and `giveHeadStart` let a suspended primary campaign first.
         RulePhase(
             "kill or wake a suspended primary", assumes: [.noDeposedPrimary],
             [.suspendedKill, .suspendedCampaign, .suspendedResume, .wake, .suspended]),
@@ -67,7 +70,10 @@ extension RulePhase {
             ]),
         RulePhase(
             "demote the cluster", assumes: [.dataIsNotBeingReplaced, .setAsideDataIsStopped],
-            [.stopForDemotion, .beginFollowing, .askSource, .awaitSource, .demotionCheckpoint, .demotionEndIdle]
+            [
+                .stopForDemotion, .beginFollowing, .askSource, .awaitSource, .demotionCheckpoint,
+                .demotionEndIdle,
+            ]
         ),
         RulePhase(
             "lead a standby cluster", assumes: [.notLeadingDemotion],
@@ -111,7 +117,8 @@ extension RulePhase {
             "drain the sessions before a switchover or restart",
             [.tendClients, .orderProxies, .restartClose, .awaitSessions]),
         RulePhase(
-            "finish a switchover", [.switchoverClose, .switchoverStop, .switchoverStopped, .switchoverRelease]),
+            "finish a switchover",
+            [.switchoverClose, .switchoverStop, .switchoverStopped, .switchoverRelease]),
         // Beside the rules: `watchRegions` follows the relays and cascades.
         RulePhase(
             "maintain the cluster", assumes: [.noSwitchoverStepIsDue],
@@ -126,8 +133,9 @@ extension RulePhase {
 
     /// These phases run a failover. After the promotion, the new primary continues in the phases above.
     private static let failover: [RulePhase] = [
-        // Beside the rules: `judgeReadiness` evaluates the readiness checks.
-        RulePhase("restart a standby to repair it", assumes: [.notPrimary], [.restartUnready, .resumeReplay]),
+        // Beside the rules: `evaluateReadiness` evaluates the readiness checks.
+        RulePhase(
+            "restart a standby to repair it", assumes: [.notPrimary], [.restartUnready, .resumeReplay]),
         // Beside the rules: the leader sends its request in `askForFreezes`, and `answerFreeze` replies.
         RulePhase(
             "start as a standby, and freeze for a failover",
@@ -135,7 +143,7 @@ extension RulePhase {
                 .deferStart, .startFrozen, .awaitDisk, .freeze, .endDelay, .clearReplay, .readLogEnd,
                 .raiseSettings, .heldFrozen,
             ]),
-        // Beside the rules: `countFrozen` notes when a majority has answered, `boundPromotion` times the
+        // Beside the rules: `countFrozen` notes when a majority has answered, `enforcePromotionTimeout` times the
         // promotion out, and `callRoll` shortens the wait after all machines have booted.
         RulePhase(
             "choose and promote a new primary", assumes: [.followerIsNotFrozen],

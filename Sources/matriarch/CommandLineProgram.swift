@@ -9,7 +9,9 @@ enum CommandLineProgram {
         // `--json` is detected before parsing, so that a usage error from the parser is printed as JSON too.
         var wantsJSON = arguments.prefix { $0 != "--" }.contains("--json")
         let code = run(arguments, wantsJSON: &wantsJSON)
-        if wantsJSON, let failure = Transcript.failure(code) { StandardOutput.write(jsonOf: failure) }
+        if wantsJSON, let failure = CommandOutputRecorder.failure(code) {
+            StandardOutput.write(jsonOf: failure)
+        }
         return code.rawValue
     }
 
@@ -18,8 +20,8 @@ enum CommandLineProgram {
         do { parsed = try ArgumentParser.parse(arguments) } catch { return fail(.usage, "\(error)") }
         switch parsed {
         case .help(let text): StandardOutput.write(text)
-        case .version where wantsJSON: StandardOutput.write(jsonOf: ["version": Release.version])
-        case .version: StandardOutput.write("matriarch \(Release.version)\n")
+        case .version where wantsJSON: StandardOutput.write(jsonOf: ["version": MatriarchVersion.version])
+        case .version: StandardOutput.write("matriarch \(MatriarchVersion.version)\n")
         case .run(let invocation):
             wantsJSON = invocation.wantsJSON
             return run(invocation)
@@ -35,7 +37,7 @@ enum CommandLineProgram {
             // cluster.
             return fail(.configuration, "--config \(path): there is no such file")
         }
-        let code = settleAndRun(invocation, sources, .readLeniently(sources))
+        let code = validateAndRun(invocation, sources, .readLeniently(sources))
         // The configuration was read leniently, because a running agent can still answer even if its
         // configuration file has become invalid since it started. If no agent answered, any errors in that
         // file are reported as the cause.
@@ -46,24 +48,24 @@ enum CommandLineProgram {
         return .configuration
     }
 
-    private static func conversation(_ invocation: Invocation, _ configuration: Configuration) -> Conversation
+    private static func conversation(_ invocation: Invocation, _ configuration: Configuration) -> AgentClient
     {
-        Conversation(
+        AgentClient(
             socketPath: ControlServer.socketPath(configuration.runtimeDirectory), invocation: invocation)
     }
 
     /// Runs the command. If the user typed it in the syntax of patronictl or repmgr, the function first
     /// checks the command line's assumptions, such as the cluster's name, against the cluster's status.
-    private static func settleAndRun(
+    private static func validateAndRun(
         _ invocation: Invocation, _ sources: ConfigurationSources, _ configuration: Configuration
     ) -> ExitCode {
-        for note in invocation.assumptions.notes { Transcript.complain("note: \(note)\n") }
+        for note in invocation.assumptions.notes { CommandOutputRecorder.printToStderr("note: \(note)\n") }
         guard invocation.assumptions.needsStatus || invocation.namesAsMember(configuration.clusterName) else {
             return run(invocation, sources, configuration)
         }
         var poller = StatusPoller(conversation(invocation, configuration))
         guard let status = poller.poll() else { return poller.code }
-        do { return run(try invocation.settled(by: status), sources, configuration) } catch {
+        do { return run(try invocation.validated(by: status), sources, configuration) } catch {
             return fail(error.exitCode, "\(error)")
         }
     }
@@ -78,7 +80,7 @@ enum CommandLineProgram {
         case .checks: ChecksCommand(conversation: conversation).run()
         case .explain: ExplainCommand(conversation: conversation).run()
         case .failover, .regionMove: FailoverCommand(conversation: conversation).run()
-        case .quorumForce: ForceCommand(conversation: conversation).run()
+        case .quorumForce: ForcedFailoverCommand(conversation: conversation).run()
         case .memberList: MemberListCommand(conversation: conversation).run()
         case .memberRemove: MemberChangeCommand(conversation: conversation).remove()
         case .memberPromoteVoter: MemberChangeCommand(conversation: conversation).promoteVoter()
@@ -112,10 +114,10 @@ enum CommandLineProgram {
         case .release: ReleaseCommand(conversation: conversation, configuration: configuration).run()
         case .importPatroni, .importRepmgr:
             ImportCommand(conversation: conversation, configuration: configuration).run()
-        case .backupConfigure: RepositoryCommand(conversation: conversation).run()
+        case .backupConfigure: BackupConfigureCommand(conversation: conversation).run()
         case .backupCreate: BackupCommand(conversation: conversation).create()
         case .backupList: BackupCommand(conversation: conversation).list()
-        case .backupVerify: VerifyCommand(conversation: conversation).run()
+        case .backupVerify: BackupVerifyCommand(conversation: conversation).run()
         case .restore: RestoreCommand(conversation: conversation, configuration: configuration).run()
         case .upgrade: UpgradeCommand(conversation: conversation).run()
         case .upgradeCancel: UpgradeCommand(conversation: conversation).cancel()

@@ -82,7 +82,7 @@ struct ConnectionURL {
         let own = report.members.first { $0.name == report.node }
         if let own, own.role == .proxy { return [Host(address: own.address, isLocal: true)] }
         let home = own?.region
-        func distance(_ line: StatusReport.Line) -> Int {
+        func distance(_ line: StatusReport.MemberStatus) -> Int {
             guard line.region == region ?? home else { return 2 }
             return line.name == report.node ? 0 : 1
         }

@@ -26,23 +26,23 @@ struct PsqlArguments: Equatable {
                 guard let option = Self.options.first(where: { $0.name.hasPrefix(parts[0]) }) else {
                     continue
                 }
-                take(option.letter, parts.count == 2 ? String(parts[1]) : rest.popFirst())
+                handleOption(option.letter, parts.count == 2 ? String(parts[1]) : rest.popFirst())
             } else if word.hasPrefix("-") {
                 guard let index = word.firstIndex(where: Self.options.map(\.letter).contains) else {
                     continue
                 }
                 let attached = word[index...].dropFirst()
-                take(word[index], attached.isEmpty ? rest.popFirst() : String(attached))
+                handleOption(word[index], attached.isEmpty ? rest.popFirst() : String(attached))
             } else {
                 operands.append(word)
             }
         }
         for operand in operands where database == nil || user == nil {
-            take(database == nil ? "d" : "U", operand)
+            handleOption(database == nil ? "d" : "U", operand)
         }
     }
 
-    private mutating func take(_ letter: Character, _ value: String?) {
+    private mutating func handleOption(_ letter: Character, _ value: String?) {
         if letter == "U" { user = value }
         if letter == "d" { database = value }
         let isString = letter == "d" && value.map { $0.contains("=") || $0.contains("://") } == true

@@ -4,11 +4,11 @@ import Platform
 import Postgres
 
 /// One connection to the Unix socket of the primary's Postgres, tunnelled through the agents. The
-/// connection's bytes are exchanged with the local agent in `RelayStep` messages.
+/// connection's bytes are exchanged with the local agent in `SessionRelayRequest` messages.
 struct RelayedSession: Sendable {
     /// A function that sends one step to the local agent and returns the reply, or nil if that agent cannot
     /// be asked.
-    typealias Send = @Sendable (RelayStep) -> AccountProgress?
+    typealias Send = @Sendable (SessionRelayRequest) -> AccountRequestReply?
 
     /// The keepalive interval, in milliseconds. If the client program sends nothing for this long, an empty
     /// write tells the agents that the session is still in use.
@@ -19,7 +19,7 @@ struct RelayedSession: Sendable {
     private let ticket: String
 
     init(_ send: @escaping Send) throws(PostgresError) {
-        let answer = send(RelayStep(.open))
+        let answer = send(SessionRelayRequest(.open))
         guard let answer, answer.state == .ticket else {
             let older =
                 "an agent gave no usable answer. Check that matriarchd is running and up to date, first on "
@@ -30,9 +30,11 @@ struct RelayedSession: Sendable {
         (self.send, member, ticket) = (send, answer.member, answer.text)
     }
 
-    private func ask(_ action: RelayStep.Action, _ bytes: ArraySlice<UInt8>? = nil) -> AccountProgress? {
+    private func ask(_ action: SessionRelayRequest.Action, _ bytes: ArraySlice<UInt8>? = nil)
+        -> AccountRequestReply?
+    {
         let text = bytes.map { Data($0).base64EncodedString() }
-        return send(RelayStep(action, member: member, ticket: ticket, bytes: text))
+        return send(SessionRelayRequest(action, member: member, ticket: ticket, bytes: text))
     }
 
     func end() { _ = ask(.close) }
@@ -56,7 +58,7 @@ struct RelayedSession: Sendable {
     }
 
     private func carryRequests(from client: Int32) {
-        var room = [UInt8](repeating: 0, count: RelayStep.mostBytes)
+        var room = [UInt8](repeating: 0, count: SessionRelayRequest.mostBytes)
         while true {
             Self.wait(client, for: POLLIN)
             switch room.withUnsafeMutableBytes({ try? Sockets.read(client, into: $0) }) {

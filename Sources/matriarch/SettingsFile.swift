@@ -8,7 +8,7 @@ import Supervision
 /// `config export` prints.
 struct SettingsFile {
     /// A setting whose value in the file differs from its current value in the cluster.
-    struct Difference: Encodable, Equatable {
+    struct SettingDifference: Encodable, Equatable {
         let key: String
         /// The current value, or nil for a Postgres parameter that the cluster does not set.
         let from: String?
@@ -33,10 +33,10 @@ struct SettingsFile {
     init(_ bytes: [UInt8], path: String) throws(Failure) {
         values = [:]
         var (shared, mistakes) = (Configuration.standard, [String]())
-        for entry in ConfigurationFile.parse(bytes) {
+        for entry in ConfigurationFileParser.parse(bytes) {
             do {
                 let line = try entry.get()
-                if let mistake = take(line, &shared) { mistakes.append("\(line.number): \(mistake)") }
+                if let mistake = handleLine(line, &shared) { mistakes.append("\(line.number): \(mistake)") }
             } catch { mistakes.append("\(error.number): \(error.text)") }
         }
         guard mistakes.isEmpty else {
@@ -49,7 +49,9 @@ struct SettingsFile {
     /// `values`.
     ///
     /// - Returns: An error message if the line is invalid, and nil otherwise.
-    private mutating func take(_ line: ConfigurationFile.Line, _ shared: inout Configuration) -> String? {
+    private mutating func handleLine(_ line: ConfigurationFileParser.Line, _ shared: inout Configuration)
+        -> String?
+    {
         if SettingInclude.Kind(rawValue: line.key) != nil {
             return "\(line.key) is not supported here: copy the included settings into this file"
         }
@@ -68,12 +70,12 @@ struct SettingsFile {
             + lines(values.keys.filter { !own.contains($0) }.sorted())
     }
 
-    func differences(from present: SettingsFile) -> [Difference] {
+    func differences(from present: SettingsFile) -> [SettingDifference] {
         // The cluster automatically changes `synchronous_mode` from `auto` to `quorum`. A file that still
         // says `auto` therefore does not count as different from `quorum`.
-        let grown = Difference(key: SharedSetting.synchronousMode.key, from: "quorum", to: "auto")
+        let grown = SettingDifference(key: SharedSetting.synchronousMode.key, from: "quorum", to: "auto")
         return Set(values.keys).union(present.values.keys).sorted()
-            .map { Difference(key: $0, from: present.values[$0], to: values[$0]) }
+            .map { SettingDifference(key: $0, from: present.values[$0], to: values[$0]) }
             .filter { $0.from != $0.to && $0 != grown }
     }
 }

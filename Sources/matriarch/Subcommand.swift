@@ -4,7 +4,7 @@ import Platform
 /// The implementation of a `matriarch` command. The protocol gives it access to the parsed command line and
 /// to the local agent.
 protocol Subcommand {
-    var conversation: Conversation { get }
+    var conversation: AgentClient { get }
 }
 
 extension Subcommand {
@@ -15,7 +15,7 @@ extension Subcommand {
     @discardableResult
     func succeed(_ value: some Encodable, lines: [String]) -> ExitCode {
         if invocation.wantsJSON { StandardOutput.write(jsonOf: value) }
-        lines.forEach(conversation.tell)
+        lines.forEach(conversation.printLine)
         return .done
     }
 }

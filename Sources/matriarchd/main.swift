@@ -5,4 +5,4 @@ import Glibc
 //
 // The process ends with `_exit`, because `exit` would run the exit handlers of libraries such as OpenSSL
 // while other threads still use those libraries.
-_exit(Program.run(Array(CommandLine.arguments.dropFirst())))
+_exit(AgentProgram.run(Array(CommandLine.arguments.dropFirst())))

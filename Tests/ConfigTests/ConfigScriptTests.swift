@@ -18,8 +18,8 @@ private struct ConfigurationWorld {
     private var flags: [String] = []
     private var running: Configuration?
 
-    private static func newMachine() -> Machine {
-        Machine(
+    private static func newMachine() -> HostEnvironment {
+        HostEnvironment(
             hostName: "db1", addresses: ["10.0.0.1", "fd00::1"],
             postgresBinDirectories: ["/usr/lib/postgresql/9.6/bin", "/usr/lib/postgresql/15/bin"],
             environment: [:])
@@ -62,7 +62,7 @@ private struct ConfigurationWorld {
 
     private func sources() throws(ConfigurationError) -> ConfigurationSources {
         let arguments = try AgentArguments(flags)
-        let access = ConfigurationFiles(
+        let access = ConfigurationFileAccess(
             bytes: { path in
                 if path.hasSuffix("secret.conf") { return .failure(.unreadable("Permission denied")) }
                 return files[path].map { .success(Self.bytes($0)) } ?? .failure(.missing)

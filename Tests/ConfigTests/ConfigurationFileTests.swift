@@ -7,14 +7,14 @@ struct ConfigurationFileTests {
         ("zone\u{A0}= 'a'", "U+A0"), ("zone =\u{A0}'a'", "U+A0"),
     ])
     func aCharacterThatCannotBeSeenIsNamed(text: String, named: String) throws {
-        let line = try #require(ConfigurationFile.parse(Array(text.utf8)).first)
-        let problem = #expect(throws: ConfigurationFile.Problem.self) { try line.get() }
+        let line = try #require(ConfigurationFileParser.parse(Array(text.utf8)).first)
+        let problem = #expect(throws: ConfigurationFileParser.Problem.self) { try line.get() }
         #expect(problem?.text.contains(named) == true)
     }
 
     @Test(arguments: ["\n", "\r\n", "\r"]) func eachLineEndCounts(_ end: String) throws {
         let text = ["# the node", "zone = 'a' # first", "", "region = b", ""].joined(separator: end)
-        let lines = try ConfigurationFile.parse(Array(text.utf8)).map { try $0.get() }
+        let lines = try ConfigurationFileParser.parse(Array(text.utf8)).map { try $0.get() }
         #expect(
             lines == [.init(number: 2, key: "zone", value: "a"), .init(number: 4, key: "region", value: "b")])
     }

@@ -4,14 +4,14 @@ import Testing
 
 /// Texts made from the table of settings, compared with what is in the tree; `make docs` writes them anew.
 @Suite struct GeneratedTextTests {
-    private func machine() -> Machine {
-        Machine(
+    private func machine() -> HostEnvironment {
+        HostEnvironment(
             hostName: "pg1", addresses: ["10.0.0.1"], postgresBinDirectories: ["/usr/lib/postgresql/15/bin"],
             environment: [:])
     }
 
     private func sources(_ text: String) -> ConfigurationSources {
-        let files = ConfigurationFiles(
+        let files = ConfigurationFileAccess(
             bytes: { _ in .success(Array(text.utf8)) }, names: { _ in .failure(.missing) })
         return ConfigurationSources(machine: machine(), files: files)
     }
@@ -77,7 +77,8 @@ import Testing
     @Test func aPasswordDoesNotShowItself() {
         var machine = machine()
         machine.environment["OPERATOR_PASSWORD"] = "hunter2"
-        let files = ConfigurationFiles(bytes: { _ in .failure(.missing) }, names: { _ in .failure(.missing) })
+        let files = ConfigurationFileAccess(
+            bytes: { _ in .failure(.missing) }, names: { _ in .failure(.missing) })
         guard case .ok(let configuration, _) = Configuration.read(.init(machine: machine, files: files))
         else {
             Issue.record("refused")

@@ -91,7 +91,7 @@ extension Stage {
             primaryMember: command["primary"].map { MemberID($0) })
         for (rank, id) in (voters + learners).enumerated() {
             let member = ClusterMember(id)
-            member.fitness = Fitness(mayLead: true, rank: rank)
+            member.fitness = LeaderEligibility(mayLead: true, rank: rank)
             member.disk.accepted = Entry(version: Version(term: 0, index: 1), document: document)
             member.disk.committed = member.disk.accepted
             cluster.add(member)
@@ -108,7 +108,7 @@ extension Stage {
     private func changeFitness(_ command: ScriptCommand) throws {
         try each(command) { id in
             let rank = command["rank"].flatMap { Int($0) } ?? 0
-            cluster[id].fitness = Fitness(mayLead: command.name == "fit", rank: rank)
+            cluster[id].fitness = LeaderEligibility(mayLead: command.name == "fit", rank: rank)
             cluster.step(id, .fitnessChanged(cluster[id].fitness))
         }
     }

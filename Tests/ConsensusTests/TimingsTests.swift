@@ -19,19 +19,19 @@ import Testing
     @Test(arguments: leases)
     func marginsLeaveRoomForEachOther(_ lease: Duration) {
         let timings = Timings(lease: lease)
-        #expect(timings.demoteMargin >= timings.killMargin + .milliseconds(250))
+        #expect(timings.shutdownMargin >= timings.killMargin + .milliseconds(250))
         #expect(timings.roundTripBudget >= .milliseconds(100))
         #expect(timings.rankStep * 5 <= timings.electionSpread)
-        #expect(timings.heartbeat * 3 < lease - timings.demoteMargin)
+        #expect(timings.heartbeat * 3 < lease - timings.shutdownMargin)
     }
 
     @Test func atOneSecondAndAtFiveTheTimesAreTheDocumentedOnes() {
         let short = Timings(lease: .seconds(1))
-        #expect(short.killMargin == .milliseconds(300) && short.demoteMargin == .milliseconds(550))
+        #expect(short.killMargin == .milliseconds(300) && short.shutdownMargin == .milliseconds(550))
         #expect(short.roundTripBudget == .milliseconds(150))
         #expect(short.promise + short.electionSpread <= .milliseconds(1222))
         let long = Timings(lease: .seconds(5))
-        #expect(long.killMargin == .milliseconds(750) && long.demoteMargin == .seconds(2))
+        #expect(long.killMargin == .milliseconds(750) && long.shutdownMargin == .seconds(2))
         #expect(long.promise == .milliseconds(5030))
     }
 }

@@ -8,26 +8,26 @@ import Testing
 /// The command line's side of a request on roles or databases, against scripted answers.
 @Suite struct AgentAccountsTests {
     private final class Agent {
-        var answers: [AccountProgress?]
-        var steps: [AccountStep] = []
+        var answers: [AccountRequestReply?]
+        var steps: [AccountRequestMessage] = []
 
-        init(_ answers: [AccountProgress?]) { self.answers = answers }
+        init(_ answers: [AccountRequestReply?]) { self.answers = answers }
 
         func attach(holdTime: Duration = .seconds(600), silence: Duration = .seconds(600))
             throws(PostgresError)
             -> AccountOutcome?
         {
-            let send = { [self] (step: AccountStep) -> AccountProgress? in
+            let send = { [self] (step: AccountRequestMessage) -> AccountRequestReply? in
                 steps.append(step)
-                return answers.isEmpty ? AccountProgress(.forgotten) : answers.removeFirst()
+                return answers.isEmpty ? AccountRequestReply(.forgotten) : answers.removeFirst()
             }
-            return try AgentAccounts(send: send, holdTime: holdTime, silence: silence)
+            return try AccountRequestClient(send: send, holdTime: holdTime, silence: silence)
                 .perform(AccountRequest(.attach, "shop"))
         }
     }
 
-    private func part(_ state: AccountProgress.State, _ json: String) -> AccountProgress {
-        AccountProgress(state, Data(json.utf8).base64EncodedString())
+    private func part(_ state: AccountRequestReply.State, _ json: String) -> AccountRequestReply {
+        AccountRequestReply(state, Data(json.utf8).base64EncodedString())
     }
 
     @Test func aNewTicketIsTakenOnlyAfterTheMemberHasDeclinedTheLast() throws {
@@ -42,16 +42,16 @@ import Testing
     }
 
     @Test(arguments: [
-        AccountProgress(.forgotten), AccountProgress(.silent), AccountProgress(.olderAgent), nil,
+        AccountRequestReply(.forgotten), AccountRequestReply(.silent), AccountRequestReply(.olderAgent), nil,
     ])
-    func aRequestThatMayHaveBegunIsNeverTriedInAnotherWay(answer: AccountProgress?) {
+    func aRequestThatMayHaveBegunIsNeverTriedInAnotherWay(answer: AccountRequestReply?) {
         let agent = Agent([.init(.ticket, "a"), answer])
         let error = #expect(throws: PostgresError.self) { try agent.attach(silence: .zero) }
         #expect(error?.kind == .lost && error?.exitCode == .tryAgain && agent.steps.count == 2)
     }
 
-    @Test(arguments: [AccountProgress(.olderAgent), nil])
-    func withoutAnAgentThatKnowsItTheRequestIsLeftToTheCaller(answer: AccountProgress?) throws {
+    @Test(arguments: [AccountRequestReply(.olderAgent), nil])
+    func withoutAnAgentThatKnowsItTheRequestIsLeftToTheCaller(answer: AccountRequestReply?) throws {
         #expect(try Agent([answer]).attach() == nil)
     }
 

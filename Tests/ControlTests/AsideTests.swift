@@ -77,7 +77,7 @@ import Testing
     @Test func aFrozenSystemdHoldsUpNobodyAndHearsTheNewestOfEachWord() throws {
         let heard = Mutex<[String]>([])
         let thaw = try MessageQueue<Bool>(capacity: 1)
-        let manager = try ServiceManager(loop: loop) { message in
+        let manager = try SystemdNotifier(loop: loop) { message in
             _ = thaw.takeAll()
             heard.withLock { $0.append(message) }
         }
@@ -92,12 +92,12 @@ import Testing
 
     @Test func aStopAsksSystemdForMoreTimeWithoutAWatchdogToo() throws {
         let heard = Mutex<[String]>([])
-        let service = Service(Configuration(machine: LocalMachine.facts), try AgentArguments([]))
-        service.manager = try ServiceManager(loop: loop) { message in
+        let service = AgentProcess(Configuration(machine: LocalMachine.facts), try AgentArguments([]))
+        service.manager = try SystemdNotifier(loop: loop) { message in
             heard.withLock { $0.append(message) }
         }
         service.isStopping = true
-        defer { loop.dropWhatWaits() }
+        defer { loop.discardPendingWork() }
         service.keepWatchdogFed(loop)
         turn(until: "it is asked") {
             heard.withLock { $0.contains { $0.contains("EXTEND_TIMEOUT_USEC=") } }

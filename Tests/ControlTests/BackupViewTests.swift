@@ -11,7 +11,7 @@ struct BackupViewTests {
         #expect(report.backupFindings.isEmpty)
         report.backup = BackupStatus(repository: "/b", schedule: BackupSchedule())
         #expect(report.backupFindings.map(\.severity) == [.note])
-        var record = BackupRecord()
+        var record = RepositorySummary()
         record.newest = .init(label: "B", ended: 1_798_326_758)
         report.backup?.record = record
         #expect(report.backupFindings.map(\.severity) == [.ok])
@@ -19,12 +19,12 @@ struct BackupViewTests {
         report.backup?.record = record
         report.backup?.verification = .init(
             ended: 1, member: "pg2", backup: "B", target: nil, failure: "why 4")
-        report.archive = ArchiveNews(upTo: nil, failure: "why 5")
-        let lines = StatusView(report: report, screen: Screen(hasColours: false, width: nil)).lines
+        report.archive = ArchiveStatus(upTo: nil, failure: "why 5")
+        let lines = StatusView(report: report, screen: TerminalFormatter(hasColours: false, width: nil)).lines
         #expect(lines.contains("Backups go to /b; the latest backup finished at 2026-12-26T23:12:38Z"))
         for why in (1...5).map({ "why \($0)" }) {
             #expect(lines.contains { $0.hasSuffix(why) })
-            #expect(report.findings.contains { $0.needsHands && $0.text.contains(why) })
+            #expect(report.findings.contains { $0.needsOperator && $0.text.contains(why) })
         }
     }
 }

@@ -147,7 +147,7 @@ struct HelpGeneratedTextTests {
     }
 
     @Test(arguments: CommandTable.all)
-    func eachHelpIsAsRecorded(entry: CommandEntry) throws {
+    func eachHelpIsAsRecorded(entry: CommandDefinition) throws {
         let file = entry.name.split(separator: " ").joined(separator: "-")
         try expectSnapshot(HelpText.help(for: entry), at: "Snapshots/help-\(file).txt")
     }

@@ -39,7 +39,7 @@ import Testing
                 var report = StatusReport(cluster: "main", node: "pg1")
                 report.document = Version(term: 6, index: 9)
                 json = try? encoder.encode(report)
-            default: json = try? encoder.encode([SharedSettingLine(key: "work_mem", value: "8MB")])
+            default: json = try? encoder.encode([SharedSettingRow(key: "work_mem", value: "8MB")])
             }
             if let json { server.send(id, data: Array(json)) }
             server.finish(id, .done)
@@ -48,7 +48,7 @@ import Testing
             throw UsageError(description: "it is no command")
         }
         let code = withExtendedLifetime(agent) {
-            ConfigCommand(conversation: Conversation(socketPath: agent.path, invocation: invocation)).change()
+            ConfigCommand(conversation: AgentClient(socketPath: agent.path, invocation: invocation)).change()
         }
         return (code, asked.withLock { $0 })
     }

@@ -58,7 +58,7 @@ import Testing
         func host(region: String?, down: [String] = []) -> String {
             var report = StatusReport(cluster: "main", node: "pg3")
             report.members = [("pg1", "iad"), ("pg2", "ams"), ("pg3", "iad"), ("pg4", "ams")].map {
-                StatusReport.Line(
+                StatusReport.MemberStatus(
                     name: $0, state: .started, role: .replica, region: $1, voter: true, address: $0,
                     checks: .init(total: 3), reachable: !down.contains($0), createdSeconds: 1)
             }
@@ -84,7 +84,7 @@ import Testing
     @Test func aProxyMemberCannotBeLostToItsOwnMachine() {
         var report = StatusReport(cluster: "main", node: "app1")
         report.members = [
-            StatusReport.Line(
+            StatusReport.MemberStatus(
                 name: "app1", state: .started, role: .proxy, region: "iad", voter: false, address: "app1",
                 checks: .init(total: 3), reachable: true, createdSeconds: 1)
         ]
@@ -117,9 +117,9 @@ import Testing
         configuration.proxyPort = 0
         func codes(_ format: String) throws -> [ExitCode] {
             let (url, attach) = try (
-                Conversation(
+                AgentClient(
                     socketPath: "/nonexistent", invocation: invocation(["url", "--format", format])),
-                Conversation(
+                AgentClient(
                     socketPath: "/nonexistent", invocation: invocation(["attach", "a", "--format", format]))
             )
             return [

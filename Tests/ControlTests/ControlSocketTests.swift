@@ -196,7 +196,7 @@ struct ControlSocketTests {
 
     @Test(.requiresRoot) func anotherUserMayOnlyLook() throws {
         let agent = try TestAgent { server, id, _, _, by in
-            server.finish(id, by.mayDoAll ? .refused : .done)
+            server.finish(id, by.mayRunAllCommands ? .refused : .done)
         }
         #expect(try agent.client.run(ControlRequest(command: "status")) { _ in }.code == 1)
         // Perl is in every Debian, and this is the form in which the frames are documented.
@@ -223,7 +223,7 @@ private final class IDBox: Sendable {
 /// A control server on a loop of its own. `@unchecked Sendable`: `server` is touched on the loop only.
 final class TestAgent: ControlServerDelegate, @unchecked Sendable {
     typealias Answer =
-        @Sendable (ControlServer, ControlRequestID, CommandEntry, Arguments, ControlCredentials) ->
+        @Sendable (ControlServer, ControlRequestID, CommandDefinition, Arguments, ControlCredentials) ->
         Void
 
     let path: String
@@ -277,7 +277,7 @@ final class TestAgent: ControlServerDelegate, @unchecked Sendable {
     }
 
     func control(
-        _ id: ControlRequestID, asks entry: CommandEntry, arguments: Arguments,
+        _ id: ControlRequestID, asks entry: CommandDefinition, arguments: Arguments,
         by credentials: ControlCredentials
     ) {
         if let server { answer(server, id, entry, arguments, credentials) }

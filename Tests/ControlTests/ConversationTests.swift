@@ -43,7 +43,7 @@ import Testing
     /// How the command ends.
     private func end(
         _ words: [String], _ reports: [StatusReport], _ codes: [ExitCode] = [],
-        _ run: (Conversation) -> ExitCode = { FailoverCommand(conversation: $0).run() }
+        _ run: (AgentClient) -> ExitCode = { FailoverCommand(conversation: $0).run() }
     ) throws -> ExitCode {
         let play = Play(reports, codes)
         let agent = try TestAgent { server, id, entry, _, _ in play.answer(server, id, entry.name) }
@@ -51,13 +51,13 @@ import Testing
     }
 
     private func end(
-        _ words: [String], _ agent: TestAgent, _ run: (Conversation) -> ExitCode
+        _ words: [String], _ agent: TestAgent, _ run: (AgentClient) -> ExitCode
     ) throws -> ExitCode {
         guard case .run(let invocation) = try ArgumentParser.parse(words) else {
             throw UsageError(description: "\(words) is no command")
         }
         return withExtendedLifetime(agent) {
-            run(Conversation(socketPath: agent.path, invocation: invocation))
+            run(AgentClient(socketPath: agent.path, invocation: invocation))
         }
     }
 
@@ -113,7 +113,7 @@ import Testing
         var report = status("pg1")
         let places = [("pg1", "iad"), ("pg2", "ams"), ("pg3", "iad"), ("pg4", "ams")]
         report.members = places.map { name, region in
-            StatusReport.Line(
+            StatusReport.MemberStatus(
                 name: name, state: .started, role: .replica, region: region, voter: true, address: name,
                 checks: .init(total: 3), reachable: true, createdSeconds: 1)
         }

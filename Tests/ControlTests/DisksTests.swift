@@ -17,14 +17,14 @@ import Testing
         return MountTable(mountInfo: Self.root + lines.joined(separator: "\n"))
     }
 
-    private func disks(in directory: TemporaryDirectory, data: String = "disk/postgres") -> Disks {
+    private func disks(in directory: TemporaryDirectory, data: String = "disk/postgres") -> DiskMountCheck {
         var configuration = Configuration(machine: LocalMachine.facts)
         configuration.dataDirectory = directory.file(data)
         configuration.stateDirectory = directory.file("state")
-        return Disks(configuration, file: directory.file("none"), directories: [directory.file(".")])
+        return DiskMountCheck(configuration, file: directory.file("none"), directories: [directory.file(".")])
     }
 
-    private func missing(_ disks: Disks, mounted: MountTable, fstab: String = "") throws -> String? {
+    private func missing(_ disks: DiskMountCheck, mounted: MountTable, fstab: String = "") throws -> String? {
         try disks.missing(of: disks.places(), mounted: mounted, declared: MountTable(fstab: fstab))?.text
     }
 

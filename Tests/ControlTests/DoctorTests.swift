@@ -11,8 +11,8 @@ import Testing
 @testable import matriarchd
 
 @Suite struct DoctorTests {
-    private func subjects(_ change: (inout MachineFacts) -> Void) -> [String] {
-        var facts = MachineFacts()
+    private func subjects(_ change: (inout HostDiagnostics) -> Void) -> [String] {
+        var facts = HostDiagnostics()
         facts.disks = [.init(setting: "data_directory", path: "/x", freeBytes: 100 << 30)]
         change(&facts)
         return facts.findings.map { "\($0.subject) \($0.severity.rawValue)" }
@@ -20,14 +20,14 @@ import Testing
 
     @Test func anAnswerThatCantBeReadIsAFinding() {
         let findings = Doctor.findings(in: .init(silent: ["pg3"], unreadable: ["pg2"]))
-        #expect(findings.map(\.node) == ["pg3", "pg2"] && findings.allSatisfy(\.needsHands))
+        #expect(findings.map(\.node) == ["pg3", "pg2"] && findings.allSatisfy(\.needsOperator))
     }
 
     @Test func whatOfAMachineHurtsIsNamed() {
         #expect(subjects { _ in } == ["machine ok"])
         #expect(subjects { $0.disks[0].freeBytes = 1 << 30 } == ["disk warning"])
         #expect(subjects { $0.disks[0].freeBytes = 100 << 20 } == ["disk alarm"])
-        #expect(subjects { $0.isClockKept = false } == ["clock note"])
+        #expect(subjects { $0.isClockSynchronized = false } == ["clock note"])
         #expect(subjects { $0.clockSource = "hpet" } == ["clock warning"])
         #expect(subjects { $0.memoryLimitBytes = 100 << 20 } == ["memory warning"])
         #expect(subjects { $0.sharedMemoryBytes = 1 << 20 } == ["memory warning"])
@@ -38,7 +38,7 @@ import Testing
     }
 
     @Test func thisMachineCanBeLookedAt() {
-        let facts = MachineFacts(of: Configuration(machine: LocalMachine.facts))
+        let facts = HostDiagnostics(of: Configuration(machine: LocalMachine.facts))
         #expect(facts.overcommit != nil && facts.sharedMemoryBytes != nil)
     }
 
@@ -48,14 +48,14 @@ import Testing
         (configuration.dataDirectory, configuration.stateDirectory) = (directory.path, directory.path)
         try Files.makeDirectory(directory.file("pg_wal"))
         let own = ["data_directory", "state_directory"]
-        #expect(MachineFacts(of: configuration).disks.map(\.setting) == own)
+        #expect(HostDiagnostics(of: configuration).disks.map(\.setting) == own)
         try #require(rmdir(directory.file("pg_wal")) == 0)
         try #require(symlink("/dev/shm", directory.file("pg_wal")) == 0)
-        #expect(MachineFacts(of: configuration).disks.map(\.setting) == own + ["pg_wal"])
+        #expect(HostDiagnostics(of: configuration).disks.map(\.setting) == own + ["pg_wal"])
     }
 
-    private func healthy(_ name: String) -> StatusReport.Line {
-        StatusReport.Line(
+    private func healthy(_ name: String) -> StatusReport.MemberStatus {
+        StatusReport.MemberStatus(
             name: name, state: .started, role: .replica, region: "iad", voter: true, address: name,
             checks: .init(total: 3), reachable: true, createdSeconds: 1)
     }
@@ -68,7 +68,7 @@ import Testing
         let reason = "max_connections = 100 is below the primary's 150"
         report.members[1].reason = reason
         let findings = report.findings
-        #expect(findings.map(\.text) == [reason] && findings[0].needsHands)
+        #expect(findings.map(\.text) == [reason] && findings[0].needsOperator)
         #expect(findings.first?.node == "pg2" && findings.first?.remedy == "matriarch explain pg2")
     }
 
@@ -105,7 +105,7 @@ import Testing
     func aClockThatIsOffIsNamed(_ offset: Int64, _ words: String) {
         var clock = ClockReading()
         clock.milliseconds += offset - 60_000
-        let answers = PeerQuestions.Answers(all: [
+        let answers = PeerRequestDispatcher.Answers(all: [
             .init(member: "pg2", value: clock, arrivedAt: BootClock.now(), took: .seconds(120))
         ])
         let finding = Doctor.clockFindings(answers, beside: "pg1").first
@@ -126,7 +126,7 @@ import Testing
     @Test func everyFindingThatNeedsHandsSaysWhatToDo() {
         var report = StatusReport(cluster: "main", node: "pg1")
         (report.paused, report.writable) = (true, true)
-        var line = StatusReport.Line(
+        var line = StatusReport.MemberStatus(
             name: "pg2", state: .failed, role: .none, region: "iad", voter: true, address: "10.0.0.2",
             checks: .init(total: 3, failing: ["pg", "role"]), reachable: true, createdSeconds: 1)
         (line.lagBytes, line.pendingRestart, line.pendingSettings) = (1 << 30, true, ["max_connections"])
@@ -137,7 +137,7 @@ import Testing
         let findings = report.findings
         #expect(Set(findings.map(\.subject)) == ["cluster", "member", "settings"])
         #expect(findings.contains { ["state failed", "lag is 1 GB", "audit"].allSatisfy($0.text.contains) })
-        for finding in findings where finding.needsHands {
+        for finding in findings where finding.needsOperator {
             #expect(finding.remedy?.isEmpty == false, "\(finding)")
         }
         #expect(findings.count { $0.node == "pg3" } == 1, "of who is away only that is known")
@@ -157,7 +157,7 @@ import Testing
         var report = StatusReport(cluster: "main", node: "pg1")
         report.primaryRegion = "scl"
         report.members = ["pg1", "pg2", "pg3"].map { name in
-            var line = StatusReport.Line(
+            var line = StatusReport.MemberStatus(
                 name: name, state: .started, role: .replica, region: "scl", voter: true, address: name,
                 checks: .init(total: 3), reachable: true, createdSeconds: 1)
             line.wantedRegion = name == "pg2" ? nil : "ams"
@@ -168,17 +168,20 @@ import Testing
         #expect(
             finding?.remedy == "to keep the current primary region, set primary_region = 'scl' on those "
                 + "members. To move the primary to ams instead, run `matriarch region move ams`")
-        let status = StatusView(report: report, screen: Screen(hasColours: false, width: nil)).lines
+        let status = StatusView(report: report, screen: TerminalFormatter(hasColours: false, width: nil))
+            .lines
         let text = status.joined(separator: " ")
         #expect(text.contains("primary_region = 'ams' on pg1, pg3 has no effect"))
     }
 
     @Test func theWorstComesFirst() {
         let findings = [
-            Finding(.ok, "settings", "fine"), Finding(.note, "clock", "drifts", node: "pg1"),
-            Finding(.alarm, "disk", "full", remedy: "make room", node: "pg2"),
+            DiagnosticFinding(.ok, "settings", "fine"),
+            DiagnosticFinding(.note, "clock", "drifts", node: "pg1"),
+            DiagnosticFinding(.alarm, "disk", "full", remedy: "make room", node: "pg2"),
         ]
-        let text = DoctorView(findings: findings, screen: Screen(hasColours: false, width: nil)).text
+        let text = DoctorView(findings: findings, screen: TerminalFormatter(hasColours: false, width: nil))
+            .text
         #expect(
             text == """
                 alarm    pg2, disk: full

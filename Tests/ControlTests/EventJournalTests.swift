@@ -75,7 +75,8 @@ import Testing
             event.node = node
             return [LoggedEvent](repeating: event, count: count)
         }
-        let told = events("pg1", PeerQuestions.eventLimit) + events("pg2", PeerQuestions.eventLimit)
+        let told =
+            events("pg1", PeerRequestDispatcher.eventLimit) + events("pg2", PeerRequestDispatcher.eventLimit)
         let cut = ControlHandler.cut(told + events("pg3", 7), asking: "pg1")
         #expect(cut.map(\.name) == ["pg2"] && cut.first?.oldest == "2026-12-17T06:00:00.000Z")
     }

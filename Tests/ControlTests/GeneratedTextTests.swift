@@ -11,7 +11,7 @@ import Testing
     private func offers(_ words: [String]) throws -> [String] {
         let directory = try TemporaryDirectory("completion")
         let script = """
-            \(GeneratedText.bash.text)
+            \(GeneratedPackageFile.bash.text)
             _matriarch_members() { echo pg1 pg2; }
             COMP_WORDS=("$@")
             COMP_CWORD=$(($# - 1))
@@ -39,7 +39,7 @@ import Testing
     func fishOffersCommandsAndMembers() throws {
         let directory = try TemporaryDirectory("completion")
         let script = """
-            \(GeneratedText.fish.text)
+            \(GeneratedPackageFile.fish.text)
             function matriarch; end
             function __matriarch_members; echo pg1; echo pg2; end
             complete -C "$argv"
@@ -62,7 +62,7 @@ import Testing
     /// zsh completes only at a terminal, so it is given one of its own making.
     @Test(.requiresTools("zsh")) func zshCompletesACommand() throws {
         let directory = try TemporaryDirectory("completion")
-        try directory.write(GeneratedText.zsh.text, to: "_matriarch")
+        try directory.write(GeneratedPackageFile.zsh.text, to: "_matriarch")
         let script = #"""
             zmodload zsh/zpty
             zpty shell TERM=vt100 zsh -f
@@ -81,7 +81,7 @@ import Testing
     @Test func eachCommandAndFlagIsInEveryCompletionAndOnItsPage() {
         for entry in CommandTable.all {
             let lastWord = entry.name.split(separator: " ").last.map(String.init) ?? entry.name
-            for kind in [GeneratedText.bash, .zsh, .fish, .matriarchPage] {
+            for kind in [GeneratedPackageFile.bash, .zsh, .fish, .matriarchPage] {
                 let text = kind.text.replacing("\\-", with: "-")
                 #expect(text.contains(lastWord), "\(kind): \(entry.name)")
                 for flag in entry.flags {
@@ -89,7 +89,7 @@ import Testing
                 }
             }
         }
-        let settings = GeneratedText.settingsPage.text
+        let settings = GeneratedPackageFile.settingsPage.text
         for setting in Setting.all { #expect(settings.contains("\\fB\(setting.key)\\fP"), "\(setting.key)") }
     }
 
@@ -98,8 +98,8 @@ import Testing
     }
 
     /// A line of text that begins with a dot would be taken for a request and vanish.
-    @Test(arguments: [GeneratedText.matriarchPage, .matriarchdPage, .settingsPage])
-    func nothingOnAPageIsTakenForARequest(_ page: GeneratedText) {
+    @Test(arguments: [GeneratedPackageFile.matriarchPage, .matriarchdPage, .settingsPage])
+    func nothingOnAPageIsTakenForARequest(_ page: GeneratedPackageFile) {
         let requests = [".TH", ".SH", ".SS", ".TP", ".PP", ".B", ".I", ".br"]
         for line in page.text.split(separator: "\n") where line.hasPrefix(".") || line.hasPrefix("'") {
             #expect(requests.contains(String(line.prefix { $0 != " " })), "\(line)")

@@ -10,7 +10,7 @@ import Testing
         var status = StatusReport(cluster: cluster, node: "pg3")
         (status.primary, status.writable) = ("pg1", true)
         status.members = ["pg1", "pg2", "pg3"].map { name in
-            var line = StatusReport.Line(
+            var line = StatusReport.MemberStatus(
                 name: name, state: .started, role: name == "pg1" ? .primary : .replica, region: "iad",
                 voter: true, address: "10.0.0.1", checks: .init(total: 3), reachable: true, createdSeconds: 0)
             line.tags = tags[name].map { ["replicatefrom=\($0)"] } ?? []
@@ -27,7 +27,7 @@ import Testing
     }
 
     private func settled(_ line: String, cluster: String = "main") throws -> Invocation {
-        try parsed(line).settled(by: Self.status(cluster: cluster))
+        try parsed(line).validated(by: Self.status(cluster: cluster))
     }
 
     private static let meanings: [(String, String)] = [
@@ -64,7 +64,7 @@ import Testing
     @Test(arguments: meanings)
     func aHabitRunsOurCommand(typed: String, ours: String) throws {
         let (theirs, own) = (try settled(typed), try parsed(ours))
-        #expect(own.assumptions == Assumptions(), "\(ours) is no command of our own")
+        #expect(own.assumptions == ClusterPreconditions(), "\(ours) is no command of our own")
         #expect(theirs.entry == own.entry)
         #expect(theirs.arguments == own.arguments)
         #expect(theirs.config == own.config)
@@ -121,7 +121,7 @@ import Testing
     }
 
     @Test func eachHabitRunsOrAdvisesAndHasHelp() throws {
-        for foreign in ForeignCommandTable.all {
+        for foreign in CompatibilityCommandTable.all {
             for name in foreign.names where name != "version" {
                 let words = name.split(separator: " ").map(String.init) + ["--help"]
                 guard case .advice(let advice) = foreign.meaning else {

@@ -21,7 +21,7 @@ import Testing
 
     @Test func aHookThatComesByAReloadIsToldTheRoleOnce() throws {
         let caller = try Caller()
-        defer { caller.loop.dropWhatWaits() }
+        defer { caller.loop.discardPendingWork() }
         var without = caller.configuration()
         without.hookCommand = nil
         for configuration in [without, caller.configuration(), caller.configuration()] {
@@ -35,7 +35,7 @@ import Testing
     @Test func anAlarmIsToldWhileACallAboutTheRoleTakesItsTime() throws {
         let caller = try Caller()
         caller.hooks.call(.role(.replica), caller.configuration(), term: 1) { caller.loop.stop() }
-        let alarm = Hooks.Occasion.alarm(kind: "postgres-hung", text: "a disk hangs")
+        let alarm = Hooks.HookEvent.alarm(kind: "postgres-hung", text: "a disk hangs")
         caller.hooks.call(alarm, caller.configuration(), term: 1)
         caller.loop.run()
         #expect(try caller.calls == ["alarm postgres-hung a disk hangs", "role replica"])
@@ -67,7 +67,8 @@ private final class Caller {
     }
 
     func configuration(_ timeout: Duration = .seconds(60)) -> Configuration {
-        let machine = Machine(hostName: "pg1", addresses: [], postgresBinDirectories: [], environment: [:])
+        let machine = HostEnvironment(
+            hostName: "pg1", addresses: [], postgresBinDirectories: [], environment: [:])
         var configuration = Configuration(machine: machine)
         configuration.hookCommand = place.file("hook")
         configuration.hookTimeout = timeout

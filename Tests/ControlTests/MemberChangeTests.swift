@@ -22,7 +22,7 @@ import Testing
         let agent = try TestAgent { server, id, entry, _, _ in
             requests.names.withLock { $0.append(entry.name) }
             let accepted = CommandAnswer(verdict: .accepted)
-            let preview = endsFailover.map { MemberPreview(answer: accepted, endsFailover: $0) }
+            let preview = endsFailover.map { MemberCommandPreview(answer: accepted, endsFailover: $0) }
             let json =
                 entry.id == .memberPreview
                 ? preview.flatMap { try? JSONEncoder().encode($0) } : try? JSONEncoder().encode(accepted)
@@ -35,7 +35,7 @@ import Testing
             throw UsageError(description: "\(words) is no command")
         }
         var change = MemberChangeCommand(
-            conversation: Conversation(socketPath: agent.path, invocation: invocation))
+            conversation: AgentClient(socketPath: agent.path, invocation: invocation))
         change.terminal = typed.map { line in { line } }
         let code = withExtendedLifetime(agent) {
             command == "remove" ? change.remove() : change.demoteVoter()

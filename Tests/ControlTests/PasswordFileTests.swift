@@ -16,10 +16,10 @@ import Testing
         ]
         // Root checks with the rights of the agent's user.
         #expect(chmod(directory.path, 0o755) == 0 && chmod(directory.file("password"), 0o644) == 0)
-        let machine = Machine(
+        let machine = HostEnvironment(
             hostName: "pg1", addresses: ["10.0.0.1"], postgresBinDirectories: [ChosenPostgres.bin],
             environment: variables)
-        let files = ConfigurationFiles(
+        let files = ConfigurationFileAccess(
             bytes: { _ in .failure(.missing) }, names: { _ in .failure(.missing) })
         let outcome = Configuration.read(ConfigurationSources(machine: machine, files: files))
         guard case .ok(let configuration, _) = outcome else { throw StartError("\(outcome)") }

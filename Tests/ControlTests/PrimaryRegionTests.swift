@@ -11,10 +11,10 @@ import Testing
 @Suite struct PrimaryRegionTests {
     /// Of a node in `ams`.
     private func configuration(_ variables: [String: String] = [:]) throws -> Configuration {
-        let machine = Machine(
+        let machine = HostEnvironment(
             hostName: "pg4", addresses: ["10.0.0.4"], postgresBinDirectories: ["/usr/lib/postgresql/15/bin"],
             environment: ["MATRIARCH_REGION": "ams"].merging(variables) { _, given in given })
-        let files = ConfigurationFiles(
+        let files = ConfigurationFileAccess(
             bytes: { _ in .failure(.missing) }, names: { _ in .failure(.missing) })
         let outcome = Configuration.read(ConfigurationSources(machine: machine, files: files))
         guard case .ok(let configuration, _) = outcome else { throw StartError("\(outcome)") }
@@ -30,7 +30,7 @@ import Testing
             voters: Voters([home.id]), primaryRegion: "scl", lease: settings.lease,
             maximumLagOnFailover: 0, credentials: settings.credentials,
             synchronousMode: .automatic)
-        var differences = LocalDifferences(configuration, settings.credentials)
+        var differences = LocalSettingDifferences(configuration, settings.credentials)
         return differences.news(document).map(\.text)
     }
 

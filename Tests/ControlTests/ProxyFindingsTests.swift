@@ -7,7 +7,7 @@ import Testing
 
 struct ProxyFindingsTests {
     @Test func addressRulesNeedTheProxyOfADataMember() {
-        var security = Security(key: "00")
+        var security = SecurityConfiguration(key: "00")
         var configuration = Configuration(machine: LocalMachine.facts)
         (configuration.proxyPort, configuration.proxyReadonlyPort) = (0, 0)
         #expect(ProxyFindings.of(configuration, security).isEmpty)

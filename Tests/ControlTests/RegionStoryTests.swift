@@ -20,7 +20,7 @@ import Testing
         report.synchronous = .init(
             mode: "quorum", standbys: places.map { $0.0 }.filter { $0 != primary }, need: 1)
         report.members = places.map { name, place in
-            var line = StatusReport.Line(
+            var line = StatusReport.MemberStatus(
                 name: name, state: .started, role: name == primary ? .primary : .replica, region: place,
                 voter: place == region, address: "10.0.0.1", checks: .init(total: 3), reachable: true,
                 createdSeconds: 1)
@@ -31,7 +31,7 @@ import Testing
     }
 
     /// As the command line shows it.
-    private func tell(_ begun: some SwitchoverStory, _ reports: [StatusReport]) -> [String] {
+    private func tell(_ begun: some PrimaryChangeReporter, _ reports: [StatusReport]) -> [String] {
         var story = begun
         var lines = story.opening()
         for report in reports {
@@ -51,12 +51,13 @@ import Testing
     }
 
     @Test func aMoveIsOverThoughCopiesElsewhereCount() {
-        let lines = tell(RegionStory(to: "ams", target: "pg2", requested: requested), move)
+        let lines = tell(RegionMoveProgressReporter(to: "ams", target: "pg2", requested: requested), move)
         #expect(lines.last == "The move to region ams is complete: pg2 is primary")
     }
 
     @Test func aFailoverToARegionIsToldAsAnyOther() {
-        let story = FailoverStory(before: move[0], target: "pg2", requested: requested, region: "ams")
+        let story = SwitchoverProgressReporter(
+            before: move[0], target: "pg2", requested: requested, region: "ams")
         let lines = tell(story, move)
         #expect(lines.first == "Performing a failover" && lines.last == "Failover complete")
         for word in ["NOTICE: ", "DETAIL: ", "INFO: "] {
@@ -65,9 +66,9 @@ import Testing
     }
 
     @Test func anotherPrimaryWhereItWasIsNotTheEnd() {
-        let stories: [any SwitchoverStory] = [
-            RegionStory(to: "ams", target: "pg2", requested: requested),
-            FailoverStory(before: move[0], target: "pg2", requested: requested, region: "ams"),
+        let stories: [any PrimaryChangeReporter] = [
+            RegionMoveProgressReporter(to: "ams", target: "pg2", requested: requested),
+            SwitchoverProgressReporter(before: move[0], target: "pg2", requested: requested, region: "ams"),
         ]
         for begun in stories {
             var story = begun

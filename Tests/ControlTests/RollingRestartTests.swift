@@ -18,9 +18,9 @@ import Testing
         }
 
         private let state: Mutex<State>
-        private let others: [StatusReport.Line]
+        private let others: [StatusReport.MemberStatus]
 
-        init(staleReports: Int, others: [StatusReport.Line] = []) {
+        init(staleReports: Int, others: [StatusReport.MemberStatus] = []) {
             state = Mutex(State(staleReports: staleReports))
             self.others = others
         }
@@ -54,10 +54,12 @@ import Testing
         }
     }
 
-    private static func line(_ name: String, _ state: MemberState, _ role: MemberRole) -> StatusReport.Line {
-        var line = StatusReport.Line(
+    private static func line(_ name: String, _ state: MemberState, _ role: MemberRole)
+        -> StatusReport.MemberStatus
+    {
+        var line = StatusReport.MemberStatus(
             name: name, state: state, role: role, region: "iad", voter: true, address: name,
-            checks: StatusReport.Checks(total: 3, failing: []), reachable: state != .unreachable,
+            checks: StatusReport.CheckSummary(total: 3, failing: []), reachable: state != .unreachable,
             createdSeconds: 0)
         (line.serving, line.upstream) = (state == .started, role == .witness ? nil : "the primary")
         return line
@@ -77,7 +79,7 @@ import Testing
             throw UsageError(description: "restart --rolling is no command")
         }
         let command = RestartCommand(
-            conversation: Conversation(socketPath: agent.path, invocation: invocation))
+            conversation: AgentClient(socketPath: agent.path, invocation: invocation))
         var lines: [String] = []
         func tell(_ line: String) { lines.append(line) }
         let code = withExtendedLifetime(agent) {

@@ -34,7 +34,7 @@ import Testing
         ("a 'b' \\ :#=\"\n", "a 'b' \\ :#=\""), ("pässwörd€\n", "pässwörd€"),
     ])
     func aPasswordFileIsReadAsEditorsSaveIt(content: String, password: String) throws {
-        #expect(try PasswordText.read(Array(content.utf8)) == password)
+        #expect(try PasswordValidator.read(Array(content.utf8)) == password)
     }
 
     @Test(
@@ -46,7 +46,9 @@ import Testing
             ([0xFF, 0xFE, 97, 0], "not UTF-8"), (Array(repeating: 97, count: 513), "512 bytes"),
         ] as [([UInt8], String)])
     func aBadPasswordFileIsRefusedWithTheReason(content: [UInt8], reason: String) {
-        let problem = #expect(throws: PasswordText.Problem.self) { try PasswordText.read(content) }
+        let problem = #expect(throws: PasswordValidator.InvalidPasswordError.self) {
+            try PasswordValidator.read(content)
+        }
         #expect(problem?.description.contains(reason) == true)
     }
 
@@ -93,12 +95,12 @@ import Testing
             synchronousMode: .automatic)
         (document.credentials.operatorPassword, document.credentials.replicationPassword) = ("3", "4")
         func reports(isMarked: Bool) -> Int {
-            var differences = LocalDifferences(
+            var differences = LocalSettingDifferences(
                 configuration, settings.credentials, isReplicationRotated: isMarked)
             return differences.news(document).count { $0.text.contains("password_file") }
         }
         #expect(reports(isMarked: false) == 2)
-        document.security = Security(key: "key")
+        document.security = SecurityConfiguration(key: "key")
         document.security?.operatorPasswordRevision = 1
         #expect(reports(isMarked: false) == 1)
         #expect(reports(isMarked: true) == 0)

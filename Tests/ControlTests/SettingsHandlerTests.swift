@@ -14,7 +14,7 @@ import Testing
     }
 
     @Test func aCommitLevelThatWouldBeOverruledIsRefused() throws {
-        func refusal(_ words: String, _ mode: Durability.Mode) throws -> String? {
+        func refusal(_ words: String, _ mode: SyncQuorum.Mode) throws -> String? {
             SettingsHandler.overruling(of: try SettingsChange([.settings: words]), in: mode)
         }
         #expect(try refusal("synchronous_commit=off", .quorum)?.contains("synchronous_mode = quorum") == true)
@@ -26,7 +26,7 @@ import Testing
     }
 
     @Test func aCommitLevelThatWillBeOverruledIsWarnedOf() throws {
-        func warns(_ words: String, _ mode: Durability.Mode, _ shared: [PostgresSetting] = []) throws -> Bool
+        func warns(_ words: String, _ mode: SyncQuorum.Mode, _ shared: [PostgresSetting] = []) throws -> Bool
         {
             let change = try SettingsChange([.settings: words])
             return SettingsHandler.commitWarning(of: change, in: mode, shared: shared) != nil

@@ -71,9 +71,9 @@ struct SharedSettingsTests {
             "recovery_end_command",
             "ssl_passphrase_command", "primary_conninfo",
         ] {
-            #expect(SharedSettingLine(key: key, value: "s3cret").forEverybody.value == "(hidden)")
+            #expect(SharedSettingRow(key: key, value: "s3cret").forEverybody.value == "(hidden)")
         }
-        #expect(SharedSettingLine(key: "work_mem", value: "8MB").forEverybody.value == "8MB")
+        #expect(SharedSettingRow(key: "work_mem", value: "8MB").forEverybody.value == "8MB")
     }
 
     @Test func nothingIsGivenTwice() {

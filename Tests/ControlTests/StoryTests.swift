@@ -8,7 +8,7 @@ import Testing
 @Suite struct StoryTests {
     private func event(
         _ second: Double, _ node: String, _ term: Term, _ kind: String, _ text: String = "",
-        level: EventRecord.Level = .notice, cause: EventRecord.Cause? = nil,
+        level: EventRecord.Level = .notice, cause: EventRecord.TakeoverCause? = nil,
         from former: MemberID? = nil, phases: [(String, Double)] = []
     ) -> LoggedEvent {
         var record = EventRecord(
@@ -43,7 +43,7 @@ import Testing
 
     @Test func aFailoverIsOneStoryAndNothingUrgentIsHidden() throws {
         let folded = HistoryEntry.folded(loss)
-        let stories = folded.compactMap { entry -> Story? in
+        let stories = folded.compactMap { entry -> TakeoverSummary? in
             if case .story(let story) = entry { story } else { nil }
         }
         let rest = folded.compactMap { entry -> String? in
@@ -54,7 +54,7 @@ import Testing
         #expect(stories.count == 2 && story.former == "pg1" && story.milliseconds == 5600)
         #expect(story.text == "pg2 took over from pg1: pg1 stopped responding")
         #expect(story.events.map(\.kind) == ["elected", "freeze", "promote", "failed", "follow"])
-        let shown = EventsView(screen: Screen(hasColours: false, width: nil)).lines(.story(story))
+        let shown = EventsView(screen: TerminalFormatter(hasColours: false, width: nil)).lines(.story(story))
         #expect(
             shown.count == 2
                 && shown[1].contains("5600 ms without writes: detection 5000 ms, election 100 ms"))
@@ -90,7 +90,8 @@ import Testing
             report.document = Version(term: 3, index: index)
             return report
         }
-        var story = FailoverStory(before: status(5), target: "pg2", requested: Version(term: 3, index: 6))
+        var story = SwitchoverProgressReporter(
+            before: status(5), target: "pg2", requested: Version(term: 3, index: 6))
         #expect(story.see(status(5)).isEmpty && !story.wasAbandoned(status(5)))
         #expect(story.see(status(7)).isEmpty && story.wasAbandoned(status(7)))
     }
@@ -101,7 +102,7 @@ import Testing
             var report = StatusReport(cluster: "main", node: "pg1")
             (report.term, report.primary, report.writable) = (term, primary, true)
             report.members = ["pg1", "pg2", "pg3"].map { name in
-                var line = StatusReport.Line(
+                var line = StatusReport.MemberStatus(
                     name: name, state: name == "pg3" ? .cloning : .started,
                     role: name == primary ? .primary : .replica, region: "iad", voter: true, address: name,
                     checks: .init(total: 3), reachable: true, createdSeconds: 1)
@@ -110,7 +111,8 @@ import Testing
             }
             return report
         }
-        var story = FailoverStory(before: status(3, "pg1"), target: "pg2", requested: Version.none)
+        var story = SwitchoverProgressReporter(
+            before: status(3, "pg1"), target: "pg2", requested: Version.none)
         for (index, awaited) in [(0, "pg1"), (2, nil)] {
             var slow = status(4, "pg2")
             slow.members[index].isProgressing = true
@@ -128,7 +130,7 @@ import Testing
             return opening
         }
         func summary(_ events: LoggedEvent...) -> String {
-            FailoverStory.summary(primary: "pg2", term: 4, events: events)
+            SwitchoverProgressReporter.summary(primary: "pg2", term: 4, events: events)
         }
         let plain = "pg2 is now the primary."
         let (earlier, other) = (opening("pg2", 2, 900), opening("pg1", 4, 800))

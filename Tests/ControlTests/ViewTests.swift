@@ -10,8 +10,8 @@ import Testing
 @Suite struct ViewTests {
     private static func line(
         _ name: String, _ role: MemberRole, region: String = "iad", age: Int64 = 400, isThere: Bool = true
-    ) -> StatusReport.Line {
-        var line = StatusReport.Line(
+    ) -> StatusReport.MemberStatus {
+        var line = StatusReport.MemberStatus(
             name: name, state: isThere ? .started : .unreachable, role: isThere ? role : .none,
             region: region,
             voter: region == "iad", address: "10.0.0.1",
@@ -45,7 +45,7 @@ import Testing
     }
 
     private func status(_ width: Int?, colours: Bool = false) -> String {
-        let screen = Screen(hasColours: colours, width: width)
+        let screen = TerminalFormatter(hasColours: colours, width: width)
         return StatusView(report: Self.report, screen: screen).lines.joined(separator: "\n") + "\n"
     }
 
@@ -55,7 +55,7 @@ import Testing
         try expectSnapshot(status(72), at: "Snapshots/status-narrow.txt")
         for width in [40, 72, 100, 140] {
             for line in status(width, colours: true).split(separator: "\n") {
-                #expect(Screen.length(of: String(line)) <= width, "\(width): \(line)")
+                #expect(TerminalFormatter.length(of: String(line)) <= width, "\(width): \(line)")
             }
         }
     }
@@ -65,13 +65,13 @@ import Testing
         let first = lines.firstIndex { $0.hasPrefix("ID ") } ?? 0
         #expect(
             lines[first + 1...first + 4].map { $0.prefix { $0 != " " } } == ["pg1", "pg2", "pg3", "ams1"])
-        #expect(!status(nil).contains(Screen.control("")))
+        #expect(!status(nil).contains(TerminalFormatter.control("")))
     }
 
     @Test func aWideStatusKeepsAllColumns() throws {
         var report = Self.report
         report.members[1].lsn = LSN(0x500_0148)
-        let screen = Screen(hasColours: false, width: 72)
+        let screen = TerminalFormatter(hasColours: false, width: 72)
         let lines = StatusView(report: report, screen: screen, isWide: true).lines
         func ending(_ name: String) -> [Substring]? {
             lines.first { $0.hasPrefix(name + " ") }?.split(separator: " ").suffix(3)
@@ -85,7 +85,7 @@ import Testing
         var report = Self.report
         report.members[2].checks = .init(total: 3, failing: ["vm"])
         report.members[2].failingLines = ["vm": "checkDisk: 2% free"]
-        let lines = StatusView(report: report, screen: Screen(hasColours: false, width: nil)).lines
+        let lines = StatusView(report: report, screen: TerminalFormatter(hasColours: false, width: nil)).lines
         #expect(lines.contains { $0.hasPrefix("pg2 ") && $0.contains("3 total, 2 passing") })
         #expect(
             lines.filter { $0.contains(": check ") } == ["warning  pg2: check vm fails: checkDisk: 2% free"])
@@ -116,7 +116,7 @@ import Testing
     @Test func aWaitForAFailoverGivesEachReasonOnceAndAReminder() {
         var report = Self.report
         (report.primary, report.writable) = (nil, false)
-        var story = SurvivorStory(before: report)
+        var story = AutomaticFailoverReporter(before: report)
         report.blockages = [.init(reason: "no majority for 3 s", remedy: "start pg3")]
         #expect(story.see(report) == ["DETAIL: no majority for 3 s", "HINT: start pg3"])
         report.blockages = [.init(reason: "no majority for 4 s", remedy: "start pg3")]
@@ -130,30 +130,31 @@ import Testing
 
     @Test func aSwitchoverNamesNoSettingOfRepmgr() {
         var report = Self.report
-        var story = FailoverStory(before: report, target: "pg2", requested: .none)
+        var story = SwitchoverProgressReporter(before: report, target: "pg2", requested: .none)
         report.primary = nil
         #expect(story.see(report).last == "NOTICE: waiting up to 60 seconds for promotion to complete")
     }
 
     @Test func coloursChangeNothingElse() {
         let painted = status(140, colours: true)
-        #expect(painted.contains(Screen.control("")))
+        #expect(painted.contains(TerminalFormatter.control("")))
         #expect(
-            painted.replacing(Screen.control(""), with: "\u{1B}[").replacing(#/\u{1B}\[\d+m/#, with: "")
+            painted.replacing(TerminalFormatter.control(""), with: "\u{1B}[").replacing(
+                #/\u{1B}\[\d+m/#, with: "")
                 == status(140))
     }
 
     @Test func aLongSentenceIsBrokenBetweenWords() {
-        let screen = Screen(hasColours: false, width: 30)
+        let screen = TerminalFormatter(hasColours: false, width: 30)
         #expect(
-            screen.hang("one two three four five six", behind: "  a: ") == [
+            screen.wrap("one two three four five six", behind: "  a: ") == [
                 "  a: one two three four five", "     six",
             ])
-        #expect(Screen(hasColours: false, width: 6).cut("abcdefgh") == "abcde…")
+        #expect(TerminalFormatter(hasColours: false, width: 6).cut("abcdefgh") == "abcde…")
     }
 
     @Test func anExplanationAnswersInTheOrderOfTheQuestions() throws {
-        var told = Explanation(
+        var told = ClusterExplanation(
             cluster: "main", node: "pg1", term: 7, primary: "pg1", writable: true,
             summary: "pg1 is the primary and takes writes",
             reasons: ["a majority of the voters (pg1, pg2, pg3) renews its lease, 4.2 s are left"],
@@ -175,7 +176,7 @@ import Testing
                 lost: ["pg2", "pg3"], outcome: .writesGoOn, successors: [], bearsAnother: false,
                 text: "writes go on; after that one more loss stops writes"),
         ]
-        let screen = Screen(hasColours: false, width: 100)
+        let screen = TerminalFormatter(hasColours: false, width: 100)
         var text = ExplainView(told: told, screen: screen).text
         text += "\n" + ExplainView(told: told.about("pg2"), screen: screen, isAboutOne: true).text
         told.writable = false

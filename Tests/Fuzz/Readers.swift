@@ -23,10 +23,10 @@ private func readPeer(_ bytes: [UInt8]) {
     while let frame = try? decoder.next() {
         switch frame.kind {
         case .hello:
-            if let hello = try? Hello(payload: frame.payload) {
-                expectReturn(hello, try? Hello(payload: hello.payload))
+            if let hello = try? HelloFrame(payload: frame.payload) {
+                expectReturn(hello, try? HelloFrame(payload: hello.payload))
             }
-        case .refusal: _ = Farewell.text(of: frame.payload)
+        case .refusal: _ = RefusalFrame.text(of: frame.payload)
         case .message: readEnvelope(frame.payload)
         }
     }
@@ -68,7 +68,7 @@ private func readDocument(_ bytes: [UInt8]) {
             settings: settings, durable: state, promise: nil, sameBoot: true, nonce: 1, seed: 1, now: now)
         _ = node.step(.tick, at: now)
         _ = node.explanation(at: now)
-        let report = HTTPReport(status: node.status(at: now))
+        let report = AgentStateSnapshot(status: node.status(at: now))
         for path in ["/status", "/metrics", "/ui", "/replica", "/cluster"] {
             _ = Endpoints.find(path)?.answer(
                 report, HTTPRequest(path: path, arguments: [], now: Instant(nanoseconds: 1)))
@@ -88,52 +88,57 @@ private func readClient(_ bytes: [UInt8]) {
     if case .packet(let packet) = StartupPacket.parse(bytes) {
         precondition(packet.length <= bytes.count)
     }
-    var opening = TLSOpening()
-    opening.takeFromClient(bytes)
-    opening.takeFromServer(bytes)
-    _ = Message(String(decoding: bytes, as: UTF8.self))
+    var opening = TLSFirstPacketClassifier()
+    opening.handleClientBytes(bytes)
+    opening.handleServerBytes(bytes)
+    _ = ProxyControlMessage(String(decoding: bytes, as: UTF8.self))
     readHop(bytes)
 }
 
 /// As a header, and as the text in one: no fuzzer guesses a signature.
 private func readHop(_ bytes: [UInt8]) {
-    let (nonce, keys) = ([UInt8](repeating: 1, count: HopRequest.nonceLength), [HopSettings.Key(hex: "00")])
-    if case .header(_, let length) = HopHeader.parse(bytes, nonce: nonce, keys: keys) {
+    let (nonce, keys) = (
+        [UInt8](repeating: 1, count: ForwardingRequest.nonceLength), [ProxyForwardingSettings.Key(hex: "00")]
+    )
+    if case .header(_, let length) = ForwardedClientHeader.parse(bytes, nonce: nonce, keys: keys) {
         precondition(length <= bytes.count)
     }
     let text = String(decoding: bytes, as: UTF8.self)
-    if let header = HopHeader(Fields(text)), let signed = header.bytes(nonce: nonce, keys: keys) {
-        precondition(HopHeader.parse(signed, nonce: nonce, keys: keys) != .incomplete)
+    if let header = ForwardedClientHeader(KeyValueFields(text)),
+        let signed = header.bytes(nonce: nonce, keys: keys)
+    {
+        precondition(ForwardedClientHeader.parse(signed, nonce: nonce, keys: keys) != .incomplete)
     }
-    _ = (try? ClientClasses(text))?.alias(of: .ipv4([10, 1, 2, 3], port: 1))
-    var login = LoginWatch(isEncrypted: false)
-    _ = login.take(bytes)
+    _ = (try? ClientNetworkAliases(text))?.alias(of: .ipv4([10, 1, 2, 3], port: 1))
+    var login = LoginFailureDetector(isEncrypted: false)
+    _ = login.handle(bytes)
 }
 
 /// Pieces that 0xFF parts, from client and server in turn; and the server's as answers to the proxy itself.
 private func readSession(_ bytes: [UInt8]) {
-    var transcript = Transcript()
+    var transcript = SessionProtocolState()
     if bytes.count % 2 == 1 { transcript.unnamed = .lost }
     if bytes.count % 3 == 1 {
         transcript.prepared.arrived(with: [DormantStatement(name: [97], text: bytes, types: [0, 0])])
     }
     _ = (NodeTree.call(in: bytes), DormantStatement(bytes: bytes))
     _ = DormantStatement([97], text: bytes, types: [0, 0], isFromSQL: true, in: transcript)
-    var reading = ImageReading(transcript, user: [], epoch: 1, catalog: nil)
+    var reading = SessionImageReader(transcript, user: [], epoch: 1, catalog: nil)
     _ = reading.dialogue.finish()
     var (reader, collector) = (FrameReader(), FrameCollector())
     for (index, piece) in bytes.split(separator: 0xFF, omittingEmptySubsequences: false).enumerated() {
         piece.withUnsafeBytes { piece in
             guard index % 2 == 1 else {
-                return precondition(transcript.takeFromClient(piece, holding: index % 4 == 2) <= piece.count)
+                return precondition(
+                    transcript.handleClientBytes(piece, holding: index % 4 == 2) <= piece.count)
             }
-            transcript.takeFromServer(piece)
+            transcript.handleServerBytes(piece)
             var offset = 0
             while let part = reader.next(in: piece, at: &offset) {
-                guard let frame = collector.take(part, limit: 100) else { continue }
+                guard let frame = collector.handle(part, limit: 100) else { continue }
                 var login = RepeatedLogin(transcript.login, verifier: nil, binding: [1], isStranger: false)
                 for _ in 1...2 { _ = try? login.answer(frame) }
-                reading.dialogue.take(frame)
+                reading.dialogue.handle(frame)
                 guard reading.dialogue.isAnswered else { continue }
                 let answered = reading.dialogue
                 if let image = try? reading.advance() {
@@ -157,15 +162,15 @@ private func readRequest(_ bytes: [UInt8]) {
         return (name: parts[0], value: parts.count > 1 ? parts[1] : "")
     }
     let request = HTTPRequest(path: String(path), arguments: arguments, now: BootClock.now())
-    _ = endpoint.answer(HTTPReport(status: StatusReport(cluster: "c", node: "n")), request)
+    _ = endpoint.answer(AgentStateSnapshot(status: StatusReport(cluster: "c", node: "n")), request)
     _ = try? endpoint.question?(request)
 }
 
 private func readSettings(_ bytes: [UInt8]) {
-    let machine = Machine(
+    let machine = HostEnvironment(
         hostName: "db1", addresses: ["10.0.0.1"], postgresBinDirectories: ["/usr/lib/postgresql/15/bin"],
         environment: [:])
-    let files = ConfigurationFiles(
+    let files = ConfigurationFileAccess(
         bytes: { $0 == ConfigurationSources.standardPath ? .success(bytes) : .failure(.missing) },
         names: { _ in .failure(.missing) })
     _ = Configuration.read(ConfigurationSources(machine: machine, files: files))

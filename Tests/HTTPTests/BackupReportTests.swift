@@ -5,7 +5,7 @@ import Testing
 @testable import Supervision
 
 struct BackupReportTests {
-    private func get(_ path: String, _ report: HTTPReport) throws -> String {
+    private func get(_ path: String, _ report: AgentStateSnapshot) throws -> String {
         let request = HTTPRequest(path: path, now: BootClock.now())
         return String(
             decoding: try #require(Endpoints.find(path)?.answer(report, request)).body, as: UTF8.self)
@@ -21,13 +21,15 @@ struct BackupReportTests {
             ("backup_overdue", { $0.backup?.record?.overdue = $1 }),
             ("backup_verify_failed", { $0.backup?.verification?.failure = $1 }),
         ]
-        var well = HTTPReport.healthy(.replica)
+        var well = AgentStateSnapshot.healthy(.replica)
         #expect(try !get("/metrics", well).contains("matriarch_archive_gap{"))
-        var (backup, record) = (BackupStatus(repository: "/b", schedule: BackupSchedule()), BackupRecord())
+        var (backup, record) = (
+            BackupStatus(repository: "/b", schedule: BackupSchedule()), RepositorySummary()
+        )
         record.newest = .init(label: "B", ended: 1_798_326_758)
         backup.record = record
         backup.verification = .init(ended: 1, member: "pg2", backup: "B", target: nil, failure: nil)
-        (well.status.backup, well.status.archive) = (backup, ArchiveNews(upTo: nil))
+        (well.status.backup, well.status.archive) = (backup, ArchiveStatus(upTo: nil))
         #expect(try get("/ui", well).contains("2026-12-26T23:12:38 UTC"))
         #expect(try get("/metrics", well).contains("} 1798326758\n"))
         for (metric, cause) in troubles {

@@ -8,7 +8,7 @@ import Testing
 struct DashboardTests {
     private static let names = Set(
         Metric.all.map(\.name)
-            + PostgresView.all.flatMap { view in view.columns.map { "\(view.prefix)_\($0.name)" } })
+            + StatisticsViewMetrics.all.flatMap { view in view.columns.map { "\(view.prefix)_\($0.name)" } })
 
     @Test(
         "Alerts and dashboard ask for metrics that there are",

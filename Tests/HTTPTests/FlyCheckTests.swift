@@ -59,7 +59,7 @@ struct FlyCheckTests {
 
     @Test("An old sample says nothing about now")
     func staleSample() throws {
-        var report = HTTPReport.healthy(.replica)
+        var report = AgentStateSnapshot.healthy(.replica)
         report.checks.sample?.takenAt = BootClock.now() - .seconds(61)
         for path in ["/flycheck/pg", "/flycheck/vm"] {
             let request = HTTPRequest(path: path, now: BootClock.now())
@@ -70,9 +70,10 @@ struct FlyCheckTests {
 
     @Test("Free space, load and pressure: the words and the limits")
     func machine() {
-        let disk = MachineChecks.disk(Files.Space(total: 1_036_332_032, free: 902_614_220), "/data/")
+        let disk = MachineChecks.disk(
+            Files.FileSystemUsage(total: 1_036_332_032, free: 902_614_220), "/data/")
         #expect(disk == (true, "860.8 MB (87.1%) free space on /data/"))
-        #expect(MachineChecks.disk(Files.Space(total: 1000, free: 99), "/data").isPassing == false)
+        #expect(MachineChecks.disk(Files.FileSystemUsage(total: 1000, free: 99), "/data").isPassing == false)
         let idle = MachineChecks.load("0.10 0.20 0.30 1/200 4711\n", processors: 2)
         #expect(idle == (true, "load averages: 0.30 0.20 0.10"))
         let busy = MachineChecks.load("20.1 0.20 0.30 1/200 4711\n", processors: 2)
@@ -108,6 +109,6 @@ struct FlyCheckTests {
             (1_250_000_000, "1.25s"),
         ])
     func durations(nanoseconds: Int64, text: String) {
-        #expect(Figures.duration(.nanoseconds(nanoseconds)) == text)
+        #expect(NumberFormatting.duration(.nanoseconds(nanoseconds)) == text)
     }
 }

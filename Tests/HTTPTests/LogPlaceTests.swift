@@ -10,12 +10,12 @@ import Testing
 @Suite struct LogPlaceTests {
     private final class Log: Sendable {
         struct Asked: Sendable {
-            let question: LogQuestion
-            let answer: @Sendable (WALAnswer) -> Void
+            let question: LSNRequest
+            let answer: @Sendable (WALWaitResult) -> Void
         }
         let asked = Mutex<[Asked]>([])
 
-        var source: LogSource {
+        var source: LSNRequestHandler {
             { [self] question, answer in
                 asked.withLock { $0.append(Asked(question: question, answer: answer)) }
             }
@@ -32,7 +32,7 @@ import Testing
     private let log = Log()
 
     @Test(arguments: [
-        (WALAnswer.reached(LSN("0/5000148") ?? .zero), "HTTP/1.1 200", "0/5000148\n"),
+        (WALWaitResult.reached(LSN("0/5000148") ?? .zero), "HTTP/1.1 200", "0/5000148\n"),
         (
             .late(LSN("0/5000000") ?? .zero), "HTTP/1.1 504",
             "timed out: this node has only reached LSN 0/5000000\n"
@@ -40,7 +40,7 @@ import Testing
         (.unknown("Postgres is gone"), "HTTP/1.1 503", "Postgres is gone\n"),
     ])
     func aRequestWaitsForItsAnswerAndOthersDoNot(
-        _ answer: WALAnswer, _ status: String, _ body: String
+        _ answer: WALWaitResult, _ status: String, _ body: String
     ) throws {
         let served = try ServedReport(.healthy(.replica), log: log.source)
         let client = try served.connect()

@@ -27,7 +27,7 @@ struct MetricsTests {
         pg_database_size_bytes
         """.split(whereSeparator: \.isWhitespace).map(String.init)
 
-    private static func scrape(_ report: HTTPReport) throws -> String {
+    private static func scrape(_ report: AgentStateSnapshot) throws -> String {
         let request = HTTPRequest(path: "/metrics", now: BootClock.now())
         let response = try #require(Endpoints.find("/metrics")?.answer(report, request))
         return String(decoding: response.body, as: UTF8.self)
@@ -35,14 +35,16 @@ struct MetricsTests {
 
     @Test("Everything that Fly's documentation names is in the table")
     func names() {
-        let names = PostgresView.all.flatMap { view in view.columns.map { "\(view.prefix)_\($0.name)" } }
+        let names = StatisticsViewMetrics.all.flatMap { view in
+            view.columns.map { "\(view.prefix)_\($0.name)" }
+        }
         #expect(Set(names).count == names.count)
         for name in Self.promised { #expect(names.contains(name), "\(name)") }
     }
 
     @Test("A primary, a standby and a hung agent in numbers")
     func own() throws {
-        var report = HTTPReport.healthy(.primary)
+        var report = AgentStateSnapshot.healthy(.primary)
         report.takeovers.count(cause: "switchover", phases: [("detected", 240), ("open", 3_000)])
         let primary = try Self.scrape(report)
         let who = #"cluster="main",node="pg1""#
@@ -66,7 +68,7 @@ struct MetricsTests {
 
     @Test("Labels may hold anything")
     func labels() {
-        #expect(Exposition.escaped("a\\b\"c\r\nd") == #"a\\b\"c"# + "\r\\nd")
+        #expect(PrometheusTextBuilder.escaped("a\\b\"c\r\nd") == #"a\\b\"c"# + "\r\\nd")
     }
 
     @Test("The manual's page is what the table says")
@@ -85,7 +87,7 @@ enum MetricsPage {
         scrape opens no connection to Postgres, and works even while Postgres hangs.
 
         The agent collects statistics from Postgres every ten seconds. If the latest statistics are more than
-        \(CheckSample.validity.components.seconds) seconds old, they are omitted and `pg_up` is 0.
+        \(HealthCheckSample.validity.components.seconds) seconds old, they are omitted and `pg_up` is 0.
 
         Some values can be older. Database sizes are collected less often if the query for them is slow. If
         there has been no scrape for ten minutes, the next scrape may return database sizes that are ten
@@ -120,12 +122,12 @@ enum MetricsPage {
 
         | metric | type | labels | description |
         |---|---|---|---|
-        \(PostgresView.all.flatMap(rows).joined(separator: "\n"))
+        \(StatisticsViewMetrics.all.flatMap(rows).joined(separator: "\n"))
 
         """
     }
 
-    private static func rows(_ view: PostgresView) -> [String] {
+    private static func rows(_ view: StatisticsViewMetrics) -> [String] {
         view.columns.map { row("\(view.prefix)_\($0.name)", $0.kind, view.labelNames, $0.help) }
     }
 

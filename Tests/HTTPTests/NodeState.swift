@@ -28,14 +28,14 @@ enum NodeState: String, CaseIterable {
     /// The agent has not reported yet.
     case unknown
 
-    var report: HTTPReport {
+    var report: AgentStateSnapshot {
         switch self {
         case .primary: return .healthy(.primary)
         case .witness: return .healthy(.witness)
-        case .unknown: return HTTPReport(status: StatusReport(cluster: "main", node: "pg1"))
+        case .unknown: return AgentStateSnapshot(status: StatusReport(cluster: "main", node: "pg1"))
         default: break
         }
-        var report = HTTPReport.healthy(isPrimary ? .primary : .replica)
+        var report = AgentStateSnapshot.healthy(isPrimary ? .primary : .replica)
         let past = BootClock.now() - .seconds(1)
         switch self {
         case .primaryWithoutLease:
@@ -62,17 +62,17 @@ enum NodeState: String, CaseIterable {
     private var isPrimary: Bool { self == .primaryWithoutLease || self == .stuckPrimary }
 }
 
-extension HTTPReport {
+extension AgentStateSnapshot {
     /// A report as a healthy node publishes it, good for a minute.
-    static func healthy(_ role: MemberRole) -> HTTPReport {
-        var report = HTTPReport(status: StatusReport(cluster: "main", node: "pg1"))
+    static func healthy(_ role: MemberRole) -> AgentStateSnapshot {
+        var report = AgentStateSnapshot(status: StatusReport(cluster: "main", node: "pg1"))
         let now = BootClock.now()
         let soon = now + .seconds(60)
         report.status.primary = role == .primary ? "pg1" : "pg2"
         report.status.members = [line(role)]
         report.validUntil = soon
         report.explain = {
-            Explanation(
+            ClusterExplanation(
                 cluster: "main", node: "pg1", term: 1, primary: nil, writable: false, summary: "",
                 reasons: [],
                 blockages: [], members: [], losses: [])
@@ -80,12 +80,12 @@ extension HTTPReport {
         report.role = role
         report.state = .started
         report.tags = ["zone=a", "clonefrom"]
-        report.proxy = HTTPReport.ProxyFigures(
+        report.proxy = AgentStateSnapshot.ProxyMetricValues(
             sessions: 3, held: 1, accepted: 70, cut: 2, refused: [("no_server", 4)], bytesToServer: 9,
             bytesToClient: 10)
         report.proxy?.ended = [("held_cursor", 1)]
         report.checks.role = role
-        report.checks.sample = CheckSample(
+        report.checks.sample = HealthCheckSample(
             takenAt: now,
             machine: [CheckLine("checkLoad", "load averages: 0.00 0.00 0.00", took: .nanoseconds(350_760))],
             postgres: [
@@ -111,8 +111,8 @@ extension HTTPReport {
         return report
     }
 
-    private static func line(_ role: MemberRole) -> StatusReport.Line {
-        var line = StatusReport.Line(
+    private static func line(_ role: MemberRole) -> StatusReport.MemberStatus {
+        var line = StatusReport.MemberStatus(
             name: "pg1", state: .started, role: role, region: "iad", voter: true, address: "10.0.0.1",
             checks: .init(total: 3), reachable: true, createdSeconds: 0)
         line.serving = true

@@ -7,7 +7,7 @@ import Testing
 
 /// The page, and what its script adds.
 struct PageTests {
-    private static func page(_ report: HTTPReport) throws -> String {
+    private static func page(_ report: AgentStateSnapshot) throws -> String {
         let request = HTTPRequest(path: "/ui", now: BootClock.now())
         let response = try #require(Endpoints.find("/ui")?.answer(report, request))
         return String(decoding: response.body, as: UTF8.self)
@@ -26,7 +26,7 @@ struct PageTests {
     @Test("Each member's page shows how long the primary's lease lasts, and never one that is over")
     func lease() throws {
         #expect(try Self.page(.healthy(.primary)).contains("id=\"lease\""))
-        var report = HTTPReport.healthy(.replica)
+        var report = AgentStateSnapshot.healthy(.replica)
         report.status.leaseLeftMilliseconds = 3200
         #expect(try Self.page(report).contains("data-left=\"3.2\""))
         report = .healthy(.primary)
@@ -36,8 +36,8 @@ struct PageTests {
     }
 
     /// The third member streams WAL from the second, its region's cascading standby.
-    private static var relayed: HTTPReport {
-        var report = HTTPReport.healthy(.primary)
+    private static var relayed: AgentStateSnapshot {
+        var report = AgentStateSnapshot.healthy(.primary)
         for (name, upstream) in [("pg2", "pg1"), ("pg3", "pg2")] {
             var line = report.status.members[0]
             line.name = name
@@ -77,7 +77,7 @@ struct PageTests {
 
     @Test("Nothing that somebody named can become part of it")
     func escaping() throws {
-        var report = HTTPReport.healthy(.primary)
+        var report = AgentStateSnapshot.healthy(.primary)
         let evil = "<script>alert('\"&')</script>"
         report.status.cluster = evil
         report.status.members[0].region = evil
@@ -88,7 +88,7 @@ struct PageTests {
         #expect(page.contains("&lt;script&gt;alert(&#39;&quot;&amp;&#39;)&lt;/script&gt;"))
     }
 
-    private struct Event: ShownEvent {
+    private struct Event: DisplayableEvent {
         var time = "2026-12-17T03:00:07.123Z"
         var node: String
         var kind = EventKind.open.rawValue
@@ -99,16 +99,16 @@ struct PageTests {
 
     @Test("The time of an event has its zone")
     func zone() throws {
-        var report = HTTPReport.healthy(.primary)
-        report.news = { [Event(node: "pg3", text: "pg3 took over from pg1")] }
+        var report = AgentStateSnapshot.healthy(.primary)
+        report.clusterEvents = { [Event(node: "pg3", text: "pg3 took over from pg1")] }
         #expect(try Self.page(report).contains(">03:00:07 UTC</time>"))
     }
 
     @Test("Refused commands are not shown, and do not push a failover out of the history")
     func refusedCommands() throws {
-        var report = HTTPReport.healthy(.primary)
+        var report = AgentStateSnapshot.healthy(.primary)
         let typo = Event(node: "pg1", kind: "refused", level: "warning", text: "pg9 is not a member")
-        report.news = {
+        report.clusterEvents = {
             [Event(node: "pg3", text: "pg3 took over from pg1")] + Array(repeating: typo, count: 20)
         }
         let page = try Self.page(report)
@@ -117,10 +117,10 @@ struct PageTests {
 
     @Test("It says why, and what happened on all members")
     func history() throws {
-        var report = HTTPReport.healthy(.primary)
-        report.news = { [Event(node: "pg3", text: "pg3 took over from pg1")] }
+        var report = AgentStateSnapshot.healthy(.primary)
+        report.clusterEvents = { [Event(node: "pg3", text: "pg3 took over from pg1")] }
         report.explain = {
-            Explanation(
+            ClusterExplanation(
                 cluster: "main", node: "pg1", term: 7, primary: "pg1", writable: true, summary: "",
                 reasons: ["it was elected"], blockages: [],
                 members: [.init(name: "pg2", canLead: false, reasons: ["tagged nofailover"])],

@@ -6,13 +6,13 @@ import Testing
 @testable import HTTP
 
 @Suite struct PatroniHabitTests {
-    private func body(_ path: String, of report: HTTPReport) throws -> String {
+    private func body(_ path: String, of report: AgentStateSnapshot) throws -> String {
         let answer = try #require(Endpoints.find(path)).answer(report, HTTPRequest(path: path, now: .zero))
         return String(decoding: answer.body, as: UTF8.self)
     }
 
     @Test func configHasPatronisNamesAndTypes() throws {
-        var report = HTTPReport.healthy(.primary)
+        var report = AgentStateSnapshot.healthy(.primary)
         #expect(try ServedReport(report).curl("/config").status == 503)
         report.config = {
             PatroniConfig(
@@ -41,7 +41,7 @@ import Testing
     }
 
     @Test func whatIsScheduledIsShownWithItsDate() throws {
-        var report = HTTPReport.healthy(.primary)
+        var report = AgentStateSnapshot.healthy(.primary)
         report.status.scheduled = [
             ScheduledCommand(.switchover, at: 1_797_602_400, member: MemberID("pg2")),
             ScheduledCommand(.restart, at: 1_797_606_000, member: nil),

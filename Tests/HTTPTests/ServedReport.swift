@@ -7,7 +7,7 @@ import TestSupport
 
 /// A server on loopback that answers from a report which the test may change.
 final class ServedReport: Sendable {
-    let published: Published<HTTPReport>
+    let published: SharedValue<AgentStateSnapshot>
     let port: UInt16
     private let server: Kept
 
@@ -17,8 +17,8 @@ final class ServedReport: Sendable {
         init(_ server: HTTPServer) { self.server = server }
     }
 
-    init(_ report: HTTPReport, log: LogSource? = nil) throws {
-        let published = Published(report)
+    init(_ report: AgentStateSnapshot, log: LSNRequestHandler? = nil) throws {
+        let published = SharedValue(report)
         self.published = published
         let server = try HTTPServer(listen: "127.0.0.1", port: 0, log: log) { published.value }
         port = server.port

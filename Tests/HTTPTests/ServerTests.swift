@@ -47,7 +47,7 @@ struct ServerTests {
     }
 
     @Test func aStuckAgentReadsAsNotWritableOnceTheLeaseIsOver() throws {
-        var report = HTTPReport.healthy(.primary)
+        var report = AgentStateSnapshot.healthy(.primary)
         let served = try ServedReport(report)
         #expect(try served.curl("/primary").status == 200)
         report.writableUntil = BootClock.now() + .milliseconds(700)
@@ -147,7 +147,7 @@ struct ServerAbuseTests {
     }
 
     @Test func aReaderThatNeverReadsHoldsNobodyUp() throws {
-        var report = HTTPReport.healthy(.primary)
+        var report = AgentStateSnapshot.healthy(.primary)
         report.reason = String(repeating: "long ", count: 200_000)
         let served = try ServedReport(report)
         let lazy = try (0..<20).map { _ in try served.connect() }

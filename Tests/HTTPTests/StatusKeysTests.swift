@@ -19,7 +19,7 @@ private let memberKeys = [
 @Test("Every key of the status is there, null where nothing is known")
 func statusHasEveryKey() throws {
     var report = StatusReport(cluster: "main", node: "pg1")
-    let checks = StatusReport.Checks(total: 3, failing: ["pg", "vm", "role"])
+    let checks = StatusReport.CheckSummary(total: 3, failing: ["pg", "vm", "role"])
     report.members = [
         .init(
             name: "pg1", state: .starting, role: .none, region: "iad", voter: true, address: "10.0.0.1",
@@ -40,7 +40,7 @@ func statusReadsBack() throws {
     report.timeline = 5
     report.leader = "pg1"
     report.leaseLeftMilliseconds = 1200
-    var line = StatusReport.Line(
+    var line = StatusReport.MemberStatus(
         name: "pg1", state: .started, role: .primary, region: "iad", voter: true, address: "10.0.0.1",
         checks: .init(total: 3), reachable: true, createdSeconds: 7)
     line.lsn = LSN("0/5000148")

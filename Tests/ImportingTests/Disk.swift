@@ -14,8 +14,8 @@ struct Disk {
         try SourceTree.read(SourceTree.root + "/Tests/ImportingTests/Samples/" + name)
     }
 
-    var files: ConfigurationFiles {
-        ConfigurationFiles(
+    var files: ConfigurationFileAccess {
+        ConfigurationFileAccess(
             bytes: { path in bytes[path].map { .success($0) } ?? .failure(.missing) },
             names: { directory in
                 let inside = bytes.keys.filter { $0.hasPrefix(directory + "/") }
@@ -24,18 +24,20 @@ struct Disk {
             })
     }
 
-    func patroni(_ path: String = "/p", dynamic: String? = nil, secret: String? = nil) throws -> Translation {
+    func patroni(_ path: String = "/p", dynamic: String? = nil, secret: String? = nil) throws
+        -> ConfigurationImportResult
+    {
         try checked(.ofPatroni(path, dynamic: dynamic, files: files, secretFile: secret))
     }
 
-    func repmgr(_ path: String = "/r", secret: String? = nil) throws -> Translation {
+    func repmgr(_ path: String = "/r", secret: String? = nil) throws -> ConfigurationImportResult {
         try checked(.ofRepmgr(path, files: files, secretFile: secret))
     }
 
     /// Whatever is imported shows no secret, and matriarchd reads from it exactly the settings that it lists.
-    private func checked(_ translation: Translation) throws -> Translation {
+    private func checked(_ translation: ConfigurationImportResult) throws -> ConfigurationImportResult {
         #expect(!translation.text.contains("SECRET"), "\(translation.text)")
-        let machine = Machine(
+        let machine = HostEnvironment(
             hostName: "host", addresses: ["10.0.0.9"], postgresBinDirectories: ["/bin"], environment: [:])
         let files = Disk(["/m": translation.text]).files
         switch Configuration.read(ConfigurationSources(machine: machine, files: files, path: "/m")) {
@@ -50,10 +52,10 @@ struct Disk {
     }
 }
 
-extension Translation {
+extension ConfigurationImportResult {
     var values: [String: String] { Dictionary(settings.map { ($0.key, $0.value) }) { $1 } }
 
-    func keys(_ kind: Fate) -> [String] { remarks.filter { $0.kind == kind }.flatMap(\.keys) }
+    func keys(_ kind: RemarkCategory) -> [String] { remarks.filter { $0.kind == kind }.flatMap(\.keys) }
 
     func warns(_ words: String) -> Bool {
         remarks.contains { $0.kind == .attention && $0.text.contains(words) }
@@ -61,7 +63,7 @@ extension Translation {
 }
 
 /// The text of the error that an import must end with.
-func refusal(_ work: () throws -> Translation) -> String {
+func refusal(_ work: () throws -> ConfigurationImportResult) -> String {
     let text = #expect(throws: ImportError.self) { try work() }?.description ?? ""
     #expect(!text.contains("SECRET"))
     return text

@@ -5,7 +5,9 @@ import Testing
 @Suite struct PatroniTests {
     private static let live = "/srv/pg/15/shop/patroni.dynamic.json"
 
-    private func imported(_ text: String) throws -> Translation { try Disk(["/p": text]).patroni() }
+    private func imported(_ text: String) throws -> ConfigurationImportResult {
+        try Disk(["/p": text]).patroni()
+    }
 
     @Test func everyKeyBecomesASettingOrIsNamed() throws {
         let result = try Disk(["/p": try Disk.sample("patroni.yml")]).patroni(secret: "/etc/secret")

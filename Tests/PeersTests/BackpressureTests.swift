@@ -17,9 +17,9 @@ import Testing
         stage.runUntil("the secret is proven") { raw.secure() }
         let identity = LocalIdentity(
             clusterName: "main", nodeName: "raw", instance: "i", nonce: 1, agentVersion: "0")
-        raw.say(Frame(version: 0, kind: .hello, payload: Hello(identity).payload).encoded)
+        raw.say(Frame(version: 0, kind: .hello, payload: HelloFrame(identity).payload).encoded)
         stage.runUntil("it is let in") { one.network.counts.incoming == 1 }
-        return (one, raw, try #require(one.network.guests.keys.first))
+        return (one, raw, try #require(one.network.incomingLinks.keys.first))
     }
 
     /// Sends until the sockets are full and a frame has to wait.

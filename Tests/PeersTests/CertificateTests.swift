@@ -141,7 +141,7 @@ import Testing
         stage.runUntil("both are let in") { gone.reaches("pg1") && two.reaches("pg1") }
         try type(try block("Revoke a certificate"))
         let renewed = try certificate("pg1", for: "pg1", authority: "ca-and-revoked")
-        try one.network.renew(Proof(certificate: renewed))
+        try one.network.renew(PeerAuthentication(certificate: renewed))
         stage.runUntil("one is refused, the other let in again") {
             one.refused.contains(.otherCertificate("certificate revoked")) && two.connected.count == 2
         }

@@ -25,7 +25,7 @@ import Testing
         document.systemIdentifier = .max
         for number in 1...lineages {
             document.append(
-                Lineage(
+                TimelineRecord(
                     epoch: Term(number), timeline: Timeline(number),
                     parent: number > 1 ? Timeline(number - 1) : nil,
                     switchLSN: LSN(UInt64(number) << 24), member: "pg1", status: .open))
@@ -34,7 +34,7 @@ import Testing
     }
 
     static let entry = Entry(version: Version(term: 7, index: 3), document: document())
-    static let position = Position(timeline: 5, lsn: LSN(.max))
+    static let position = WALPosition(timeline: 5, lsn: LSN(.max))
 
     static var report: MemberReport {
         var report = MemberReport(
@@ -55,7 +55,7 @@ import Testing
     }
 
     /// Every case of a body and of a consensus message, and the ends of the ranges of numbers.
-    static let bodies: [Envelope.Body] = [
+    static let bodies: [PeerMessage.Body] = [
         .consensus(.preVote(VoteRequest(term: .max, accepted: .none, releasedTerm: 0))),
         .consensus(.vote(VoteRequest(term: 8, accepted: Version(term: 7, index: .max), releasedTerm: 7))),
         .consensus(
@@ -80,7 +80,7 @@ import Testing
         .frozen(freezeAnswer(.refused("an older term"))),
         .join(JoinRequest(member: member(4), systemIdentifier: 1)),
         .joinAnswer(JoinAnswer(refusal: "another database", leaderAddress: "fdaa::1", leaderPeerPort: 5501)),
-        .founder(FounderHello(member: member(1), expected: 3, isBlank: true)),
+        .founder(BootstrapGreeting(member: member(1), expected: 3, isBlank: true)),
         .foundingProposal(BootstrapProposal(document: document(), proposer: "pg1")),
         .foundingGrant(cluster: "c-1"),
         .command(id: .max, .switchover(target: "pg2", dryRun: true, reason: "line\nbreak")),
@@ -91,24 +91,24 @@ import Testing
     ]
 
     @Test(arguments: bodies)
-    func `every message comes back from its bytes as it was`(body: Envelope.Body) throws {
-        var envelope = Envelope(cluster: nil, body: body)
+    func `every message comes back from its bytes as it was`(body: PeerMessage.Body) throws {
+        var envelope = PeerMessage(cluster: nil, body: body)
         #expect(try EnvelopeCodec.decode(EnvelopeCodec.encode(envelope)) == envelope)
         envelope.cluster = "c-1"
-        envelope.beacon = Beacon(term: 7, sequence: .max)
+        envelope.beacon = PrimaryAnnouncement(term: 7, sequence: .max)
         envelope.beacon?.position = EnvelopeCodecTests.position
         envelope.report = EnvelopeCodecTests.report
-        envelope.roster = [RosterLine(member: "pg2", report: EnvelopeCodecTests.report, ageMilliseconds: -1)]
+        envelope.roster = [RosterEntry(member: "pg2", report: EnvelopeCodecTests.report, ageMilliseconds: -1)]
         #expect(try EnvelopeCodec.decode(EnvelopeCodec.encode(envelope)) == envelope)
     }
 
     @Test func `the largest cluster's document fits into a frame`() throws {
         let document = EnvelopeCodecTests.document(members: 32, lineages: 128)
         let entry = Entry(version: Version(term: .max, index: .max), document: document)
-        var envelope = Envelope(
+        var envelope = PeerMessage(
             cluster: "c-1", body: .consensus(.offer(term: .max, entry, committed: entry.version)))
         envelope.roster = (1...32).map {
-            RosterLine(member: MemberID("pg\($0)"), report: EnvelopeCodecTests.report, ageMilliseconds: 250)
+            RosterEntry(member: MemberID("pg\($0)"), report: EnvelopeCodecTests.report, ageMilliseconds: 250)
         }
         #expect(try EnvelopeCodec.encode(envelope).count < EnvelopeCodec.maxBytes / 2)
     }
@@ -119,19 +119,19 @@ import Testing
             try EnvelopeCodec.decode([UInt8](repeating: 0x20, count: EnvelopeCodec.maxBytes + 1))
         }
         #expect(throws: EnvelopeError.self) {
-            try EnvelopeCodec.encode(Envelope(cluster: nil, body: .foundingGrant(cluster: huge)))
+            try EnvelopeCodec.encode(PeerMessage(cluster: nil, body: .foundingGrant(cluster: huge)))
         }
     }
 
     @Test func `unknown fields are passed over`() throws {
         let text = #"{"body":{"freeze":{"term":7}},"cluster":"c-1","fromTheFuture":{"a":[1,2]}}"#
-        let expected = Envelope(cluster: "c-1", body: .freeze(term: 7))
+        let expected = PeerMessage(cluster: "c-1", body: .freeze(term: 7))
         #expect(try EnvelopeCodec.decode(Array(text.utf8)) == expected)
     }
 
     @Test func `what a newer version put into the document is passed on`() throws {
         let proposal = BootstrapProposal(document: EnvelopeCodecTests.document(), proposer: "pg1")
-        let plain = Envelope(cluster: nil, body: .foundingProposal(proposal))
+        let plain = PeerMessage(cluster: nil, body: .foundingProposal(proposal))
         let text = String(decoding: try EnvelopeCodec.encode(plain), as: UTF8.self)
         let place = #""document":{"#
         let field = #""fromTheFuture":{"a":[1,-2.5,null,18446744073709551615],"b":true,"c":"text"},"#
@@ -165,7 +165,7 @@ import Testing
 
     @Test func `random changes to a message never crash`() throws {
         var random = SeededRandom(seed: 7)
-        let sound = try EnvelopeCodec.encode(Envelope(cluster: "c-1", body: EnvelopeCodecTests.bodies[3]))
+        let sound = try EnvelopeCodec.encode(PeerMessage(cluster: "c-1", body: EnvelopeCodecTests.bodies[3]))
         for _ in 0..<2000 {
             var bytes = sound
             for _ in 0..<Int.random(in: 1...3, using: &random) {
@@ -176,7 +176,7 @@ import Testing
     }
 
     @Test func `only messages that a newer one makes worthless have a key`() {
-        let keys = EnvelopeCodecTests.bodies.map { Envelope(cluster: nil, body: $0).coalescing }
+        let keys = EnvelopeCodecTests.bodies.map { PeerMessage(cluster: nil, body: $0).coalescing }
         let commands = keys.suffix(5)
         #expect(commands.allSatisfy { $0 == nil })
         #expect(keys[3] != nil && keys[3] != keys[4])

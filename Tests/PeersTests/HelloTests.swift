@@ -11,48 +11,51 @@ import Testing
         advertised: Endpoint(host: "fdaa::2", port: 5501), versions: 3...4)
 
     private func verdict(expecting expected: String? = nil, _ change: (inout LocalIdentity) -> Void)
-        -> Verdict
+        -> HelloVerdict
     {
         var there = HelloTests.there
         change(&there)
-        return Hello(there).judged(by: HelloTests.here, expecting: expected)
+        return HelloFrame(there).judged(by: HelloTests.here, expecting: expected)
     }
 
     @Test func `a hello comes back from its bytes as it was`() throws {
-        let hello = Hello(HelloTests.there)
-        #expect(try Hello(payload: hello.payload) == hello)
+        let hello = HelloFrame(HelloTests.there)
+        #expect(try HelloFrame(payload: hello.payload) == hello)
         var unreachable = HelloTests.there
         unreachable.advertised = nil
-        #expect(try Hello(payload: Hello(unreachable).payload).advertised == nil)
+        #expect(try HelloFrame(payload: HelloFrame(unreachable).payload).advertised == nil)
     }
 
     @Test func `fields of a later version are passed over`() throws {
-        let hello = Hello(HelloTests.there)
-        #expect(try Hello(payload: [200, 0, 2, 1, 2] + hello.payload + [201, 0, 0]) == hello)
+        let hello = HelloFrame(HelloTests.there)
+        #expect(try HelloFrame(payload: [200, 0, 2, 1, 2] + hello.payload + [201, 0, 0]) == hello)
     }
 
     @Test func `a hello that is cut anywhere is refused`() {
-        let payload = Hello(HelloTests.there).payload
+        let payload = HelloFrame(HelloTests.there).payload
         for length in 0..<payload.count {
             // Only the advertised address, last, may be left out whole.
-            let isWithoutAddress = (try? Hello(payload: Array(payload.prefix(length))))?.advertised == nil
+            let isWithoutAddress =
+                (try? HelloFrame(payload: Array(payload.prefix(length))))?.advertised == nil
             #expect(isWithoutAddress, "\(length) bytes")
         }
-        #expect(throws: HelloError.missing("cluster name")) { try Hello(payload: []) }
-        #expect(throws: HelloError.cutShort) { try Hello(payload: Array(payload.prefix(10))) }
+        #expect(throws: HelloError.missing("cluster name")) { try HelloFrame(payload: []) }
+        #expect(throws: HelloError.cutShort) { try HelloFrame(payload: Array(payload.prefix(10))) }
     }
 
     @Test func `a hello with a field twice or with control characters is refused`() {
-        let payload = Hello(HelloTests.there).payload
-        #expect(throws: HelloError.repeated(1)) { try Hello(payload: payload + [1, 0, 1, 65]) }
+        let payload = HelloFrame(HelloTests.there).payload
+        #expect(throws: HelloError.repeated(1)) { try HelloFrame(payload: payload + [1, 0, 1, 65]) }
         var there = HelloTests.there
         there.nodeName = "pg2\u{1B}[2J"
-        #expect(throws: HelloError.unreadable("node name")) { try Hello(payload: Hello(there).payload) }
+        #expect(throws: HelloError.unreadable("node name")) {
+            try HelloFrame(payload: HelloFrame(there).payload)
+        }
     }
 
     @Test func `random changes to a hello never crash`() {
         var random = SystemRandomNumberGenerator()
-        let sound = Hello(HelloTests.there).payload
+        let sound = HelloFrame(HelloTests.there).payload
         var refused = 0
         for _ in 0..<20_000 {
             var payload = sound
@@ -60,7 +63,7 @@ import Testing
                 payload[Int.random(in: 0..<payload.count, using: &random)] = .random(
                     in: 0...255, using: &random)
             }
-            if (try? Hello(payload: payload)) == nil { refused += 1 }
+            if (try? HelloFrame(payload: payload)) == nil { refused += 1 }
         }
         #expect(refused > 0)
     }
@@ -82,7 +85,7 @@ import Testing
     }
 
     @Test func `our own name is oneself only with our instance and nonce`() {
-        func claim(instance: String, nonce: UInt64) -> Verdict {
+        func claim(instance: String, nonce: UInt64) -> HelloVerdict {
             verdict { there in
                 there.nodeName = "pg1"
                 there.instance = instance

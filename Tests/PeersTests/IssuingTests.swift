@@ -52,10 +52,10 @@ import Testing
         let one = try Station(stage, "pg1", certificate: try issue("pg1", by: secret))
         let two = try Station(stage, "pg2", certificate: shown)
         two.network.setPeers([one.target(name: "pg1")])
-        stage.runUntil("they are linked") { two.reaches("pg1") && !one.network.visitors.isEmpty }
+        stage.runUntil("they are linked") { two.reaches("pg1") && !one.network.incomingPeers.isEmpty }
         one.network.revokes = { $0 == "pg2" && $1 == shown.keyFingerprint }
         two.network.send([7], to: .name("pg1"))
-        stage.runUntil("the link has ended") { one.network.visitors.isEmpty }
+        stage.runUntil("the link has ended") { one.network.incomingPeers.isEmpty }
         #expect(one.requests(from: "pg2").isEmpty)
     }
 

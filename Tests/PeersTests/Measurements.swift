@@ -31,13 +31,13 @@ struct PeersMeasurements {
             EnvelopeCodecTests.bodies.first {
                 if case .consensus(.appendAnswer) = $0 { true } else { false }
             })
-        var answer = Envelope(cluster: "c-1", body: heartbeat)
+        var answer = PeerMessage(cluster: "c-1", body: heartbeat)
         answer.report = EnvelopeCodecTests.report
-        let append = Envelope(cluster: "c-1", body: EnvelopeCodecTests.bodies[3])
+        let append = PeerMessage(cluster: "c-1", body: EnvelopeCodecTests.bodies[3])
         let largest = Entry(
             version: Version(term: 9, index: 9),
             document: EnvelopeCodecTests.document(members: 9, lineages: 64))
-        let offer = Envelope(cluster: "c-1", body: .consensus(.offer(term: 9, largest, committed: .none)))
+        let offer = PeerMessage(cluster: "c-1", body: .consensus(.offer(term: 9, largest, committed: .none)))
         for (name, envelope) in [
             ("append answer with report", answer), ("append with entry", append), ("offer", offer),
         ] {

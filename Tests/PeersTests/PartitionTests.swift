@@ -17,7 +17,7 @@ import Testing
         two.network.setPeers([one.target(name: "pg1")])
         stage.runUntil("both are linked") { one.reaches("pg2") && two.reaches("pg1") }
 
-        defer { stage.loop.dropWhatWaits() }
+        defer { stage.loop.discardPendingWork() }
         func beat() {
             for station in [one, two] { station.network.sendToAll([1], coalescing: CoalescingKey(1)) }
             stage.loop.after(.milliseconds(100), beat)

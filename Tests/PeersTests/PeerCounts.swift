@@ -16,7 +16,7 @@ struct PeerCounts: Equatable {
 extension PeerNetwork {
     var counts: PeerCounts {
         PeerCounts(
-            outgoing: reachable.count, incoming: guests.count, strangers: strangers.count,
+            outgoing: reachable.count, incoming: incomingLinks.count, strangers: pendingIncomingLinks.count,
             queuedFrames: links.reduce(0) { $0 + $1.queue.count },
             droppedFrames: links.reduce(0) { $0 + $1.queue.dropped })
     }

@@ -78,7 +78,7 @@ import Testing
         let group = PeerTarget(host: "nowhere.invalid", port: 2, isGroup: true)
         let targets = [one, two, stranger, gone].map { $0.target() } + [nowhere, group]
         one.network.setPeers(targets)
-        func places() -> [PeerPlace] { targets.flatMap { one.network.places(of: $0) } }
+        func places() -> [PeerAddressStatus] { targets.flatMap { one.network.places(of: $0) } }
         stage.runUntil("all were tried") {
             places().count == 5 && places().allSatisfy { $0.peer != nil || $0.failure != nil }
         }

@@ -17,7 +17,7 @@ final class RawPeer {
         socket = try Sockets.connect(to: address)
         if let secret {
             channel = try TLSChannel(
-                context: TLSContext(proof: Proof(secret: secret)), socket: socket, dials: true)
+                context: TLSContext(proof: PeerAuthentication(secret: secret)), socket: socket, dials: true)
         }
     }
 
@@ -26,7 +26,8 @@ final class RawPeer {
         self.socket = socket
         if let secret {
             channel = try TLSChannel(
-                context: TLSContext(proof: Proof(secret: secret)), socket: socket, dials: dialling)
+                context: TLSContext(proof: PeerAuthentication(secret: secret)), socket: socket,
+                dials: dialling)
         }
     }
 

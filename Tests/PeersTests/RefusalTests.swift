@@ -56,7 +56,7 @@ import Testing
         #expect(newest.refused.first.map { "\($0)".contains("upgrade matriarchd on that node") } == true)
         #expect(old.refused.first == .otherVersions(theirs: 3...4, ours: 1...2))
         #expect(old.refused.first.map { "\($0)".contains("upgrade matriarchd on this node") } == true)
-        #expect(old.refused.first?.callsForAPerson == true)
+        #expect(old.refused.first?.needsOperator == true)
         #expect(!old.reaches("newest"))
     }
 
@@ -138,7 +138,7 @@ import Testing
     private func hello(_ name: String) -> [UInt8] {
         let identity = LocalIdentity(
             clusterName: "main", nodeName: name, instance: "i", nonce: 1, agentVersion: "0")
-        return Frame(version: 0, kind: .hello, payload: Hello(identity).payload).encoded
+        return Frame(version: 0, kind: .hello, payload: HelloFrame(identity).payload).encoded
     }
 
     @Test func `bad frames of a peer with the right secret end its link only`() throws {
@@ -298,7 +298,7 @@ import Testing
     }
 
     @Test func `refusals of one kind and address are logged once in a while`() {
-        var log = RefusalLog(interval: .seconds(60))
+        var log = RefusalLogLimiter(interval: .seconds(60))
         #expect(log.admits(.otherSecret, from: "10.0.0.1", at: .zero) == 0)
         for second in 1..<60 {
             #expect(log.admits(.otherSecret, from: "10.0.0.1", at: .zero + .seconds(second)) == nil)
@@ -309,6 +309,6 @@ import Testing
         let crowd = (0..<1000).count {
             log.admits(.otherSecret, from: "host \($0)", at: .zero + .seconds(200)) != nil
         }
-        #expect(crowd == RefusalLog.maxPerInterval)
+        #expect(crowd == RefusalLogLimiter.maxPerInterval)
     }
 }

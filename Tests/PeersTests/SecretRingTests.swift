@@ -23,7 +23,7 @@ import Testing
 
     private func secrets(of station: Station) -> [ClusterSecret?] {
         let network = station.network
-        return (network.dialers.values.compactMap(\.link) + network.guests.values + network.replaced)
+        return (network.dialers.values.compactMap(\.link) + network.incomingLinks.values + network.replaced)
             .map(\.secret)
     }
 
@@ -59,7 +59,7 @@ import Testing
                 "\($0)".contains("is no longer valid after a rotation. Copy /etc/new.secret")
             }
         }
-        #expect(one.connected.isEmpty && one.network.visitors.isEmpty)
+        #expect(one.connected.isEmpty && one.network.incomingPeers.isEmpty)
     }
 
     @Test func `a retired secret is named as such on both sides, and an unknown one is not`() throws {
@@ -73,7 +73,7 @@ import Testing
         #expect(one.refused == [retired] && two.refused == [.ownSecretRetired])
         stranger.network.setPeers([one.target()])
         stage.runUntil("the stranger is refused") { one.refused.contains(.otherSecret) }
-        #expect(one.network.visitors.isEmpty)
+        #expect(one.network.incomingPeers.isEmpty)
     }
 
     @Test func `links move to the new secret, and no request or answer is lost`() throws {
@@ -102,9 +102,9 @@ import Testing
         let (one, two) = (try Station(stage, "pg1", secret: old), try Station(stage, "pg2", secret: old))
         try one.network.use(ring(behind: ["pg2"]))
         link(one, two)
-        stage.runUntil("the visitor is in") { !one.network.visitors.isEmpty }
+        stage.runUntil("the visitor is in") { !one.network.incomingPeers.isEmpty }
         try one.network.use(ring(behind: ["pg2"], members: ["pg1"]))
-        #expect(one.network.visitors.isEmpty && one.network.reachable.isEmpty)
+        #expect(one.network.incomingPeers.isEmpty && one.network.reachable.isEmpty)
         #expect(one.refused.first == retired)
     }
 

@@ -44,11 +44,11 @@ final class Station: PeerNetworkDelegate {
     let network: PeerNetwork
     let name: String
     let port: UInt16
-    private(set) var received: [(frame: [UInt8], peer: PeerIdentity, via: Via)] = []
+    private(set) var received: [(frame: [UInt8], peer: PeerIdentity, via: FrameRoute)] = []
     private(set) var connected: [PeerIdentity] = []
     private(set) var disconnected: [PeerIdentity] = []
     private(set) var refused: [RefusalReason] = []
-    private(set) var namesakes: [(nonce: UInt64, host: String, via: Via)] = []
+    private(set) var namesakes: [(nonce: UInt64, host: String, via: FrameRoute)] = []
     /// Those that people would hear of.
     private(set) var toldRefusals = 0
     /// Called for each request; an answer is sent back.
@@ -68,7 +68,8 @@ final class Station: PeerNetworkDelegate {
             clusterName: cluster, nodeName: name, instance: instance ?? "instance of \(name)", nonce: nonce,
             agentVersion: "0.1.0", advertised: nil, versions: versions)
         network = try PeerNetwork(
-            loop: stage.loop, identity: identity, proof: Proof(secret: secret, certificate: certificate),
+            loop: stage.loop, identity: identity,
+            proof: PeerAuthentication(secret: secret, certificate: certificate),
             listen: Endpoint(host: host, port: port),
             resolver: try Resolver(loop: stage.loop), limits: limits)
         try network.start()
@@ -92,7 +93,7 @@ final class Station: PeerNetworkDelegate {
         received.filter { if case .outgoing = $0.via { $0.peer.name == name } else { false } }.map(\.frame)
     }
 
-    func received(_ frame: [UInt8], from peer: PeerIdentity, via: Via) {
+    func received(_ frame: [UInt8], from peer: PeerIdentity, via: FrameRoute) {
         received.append((frame, peer, via))
         if case .incoming(let connection) = via, let answer = answers?(frame) {
             network.answer(answer, on: connection)
@@ -100,11 +101,13 @@ final class Station: PeerNetworkDelegate {
         if case .outgoing = via { onAnswer?() }
     }
 
-    func connected(_ peer: PeerIdentity, via: Via) { if case .outgoing = via { connected.append(peer) } }
-    func disconnected(_ peer: PeerIdentity, via: Via) {
+    func connected(_ peer: PeerIdentity, via: FrameRoute) {
+        if case .outgoing = via { connected.append(peer) }
+    }
+    func disconnected(_ peer: PeerIdentity, via: FrameRoute) {
         if case .outgoing = via { disconnected.append(peer) }
     }
-    func metNamesake(nonce: UInt64, advertised: Endpoint?, host: String, via: Via) {
+    func metNamesake(nonce: UInt64, advertised: Endpoint?, host: String, via: FrameRoute) {
         namesakes.append((nonce, host, via))
     }
 

@@ -50,7 +50,7 @@ struct EventLoopTests {
         again()
         try Thread.start(name: "poster") { loop.post { loop.stop() } }.join()
         loop.run()
-        loop.dropWhatWaits()
+        loop.discardPendingWork()
     }
 
     @Test func manyTimersOfWhichMostAreCancelledStillFireInOrder() throws {
@@ -194,7 +194,7 @@ struct EventLoopTests {
         }
         loop.run()
         worker.stop()
-        loop.dropWhatWaits()
+        loop.discardPendingWork()
         #expect(answers == [nil, 2])
     }
 
@@ -215,7 +215,7 @@ struct EventLoopTests {
         try worker.submit {
         } then: {
         }
-        #expect(throws: WorkerThread.Overloaded.self) {
+        #expect(throws: WorkerThread.QueueFullError.self) {
             try worker.submit {
             } then: {
             }

@@ -70,7 +70,9 @@ struct FilesTests {
     @Test func aLockedDirectoryNamesItsHolder() throws {
         let directory = try TemporaryDirectory()
         let lock = try Files.lockDirectory(directory.path)
-        let error = #expect(throws: FileLock.Held.self) { try Files.lockDirectory(directory.path) }
+        let error = #expect(throws: FileLock.AlreadyLockedError.self) {
+            try Files.lockDirectory(directory.path)
+        }
         #expect(error?.holder == getpid())
         #expect("\(try #require(error))" == "\(directory.path) is locked by process \(getpid())")
         withExtendedLifetime(lock) {}

@@ -15,19 +15,19 @@ private final class Transcript {
 
     init() throws { loop = try EventLoop() }
 
-    private func link(to node: GuardedPostgres, until last: String) throws -> GuardLink {
+    private func link(to node: GuardedPostgres, until last: String) throws -> AsyncGuardClient {
         func note(_ line: String) {
             transcript.lines.append(line)
             if line == last { loop.stop() }
         }
-        return try GuardLink(loop: loop, socketPath: node.program.socketPath) { event in
+        return try AsyncGuardClient(loop: loop, socketPath: node.program.socketPath) { event in
             note("event \(event.kind) \(event.state.mode)")
         } onClosed: { failure in
             note("closed \(failure)")
         }
     }
 
-    private func send(_ request: GuardRequest, over link: GuardLink, seconds: Double = 20) {
+    private func send(_ request: GuardRequest, over link: AsyncGuardClient, seconds: Double = 20) {
         link.send(request, timeout: .seconds(seconds)) { [transcript] result in
             switch result {
             case .success(.done(let state)): transcript.lines.append("done \(state.mode)")
@@ -131,8 +131,8 @@ private final class Transcript {
     @Test func withoutAGuardThereIsNoLink() throws {
         let directory = try TemporaryDirectory()
         #expect(throws: GuardFailure.self) {
-            try GuardLink(
-                loop: loop, socketPath: GuardProgram.socketPath(runtimeDirectory: directory.path),
+            try AsyncGuardClient(
+                loop: loop, socketPath: GuardLaunchCommand.socketPath(runtimeDirectory: directory.path),
                 onEvent: { _ in },
                 onClosed: { _ in })
         }

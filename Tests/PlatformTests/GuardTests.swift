@@ -170,7 +170,7 @@ import Testing
         let node = try GuardedPostgres(standby: true)
         let client = try node.client()
         try node.run(client, primaryUntil: nil)
-        let error = #expect(throws: FileLock.Held.self) {
+        let error = #expect(throws: FileLock.AlreadyLockedError.self) {
             try Files.lockDirectory(node.program.dataDirectory)
         }
         #expect(error?.holder == node.process.pid)
@@ -324,7 +324,7 @@ import Testing
         let checkpointer = try #require(
             Int32(try node.query("SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'")))
         let freezer = try Freezer(checkpointer)
-        #expect(try !client.request(.state, timeout: .seconds(20)).state.isDoomed)
+        #expect(try !client.request(.state, timeout: .seconds(20)).state.isKillPending)
         let answer = try client.request(.kill, timeout: .seconds(20))
         guard case .pending(let state, let survivors) = answer else {
             Issue.record("\(answer)")
@@ -334,12 +334,12 @@ import Testing
         #expect(state.ending == .kill)
         #expect(state.epoch == nil)
         #expect(survivors.contains(" \(checkpointer)("))
-        #expect(state.isDoomed)
+        #expect(state.isKillPending)
         try client.expectRefused(.arm(epoch: 2, deadline: inSeconds(60)), "killing")
         try client.expectRefused(node.start(standby: false), "running")
         try freezer.thaw()
         let end = try client.expectEvent(.killed)
-        #expect(end.postmaster == nil && !end.isDoomed)
+        #expect(end.postmaster == nil && !end.isKillPending)
     }
 
     @Test(.requiresRoot, .enabled(if: Freezer.isAvailable, "needs the freezer cgroup"))
@@ -352,7 +352,7 @@ import Testing
         kill(postmaster, SIGKILL)
         let state = try client.expectEvent(.fenced(reason: "orphans"))
         #expect(state.postmaster != nil && state.exit?.code == -SIGKILL && state.epoch == 1)
-        #expect(try client.request(.kill, timeout: .seconds(20)).state.isDoomed)
+        #expect(try client.request(.kill, timeout: .seconds(20)).state.isKillPending)
         try freezer.thaw()
         _ = try client.expectEvent(.killed)
     }
@@ -377,7 +377,7 @@ import Testing
         let freezer = try Freezer(child.pid)
         try Files.replace(node.directory.file("go"), "")
         waitUntil("its parent exits") { ProcessTable.title(of: child.parent).isEmpty }
-        #expect(try client.request(.kill, timeout: .seconds(20)).state.isDoomed)
+        #expect(try client.request(.kill, timeout: .seconds(20)).state.isKillPending)
         try freezer.thaw()
         _ = try client.expectEvent(.killed)
     }

@@ -11,7 +11,7 @@ final class GuardedPostgres {
     static let binaries = ChosenPostgres.bin
 
     let directory: TemporaryDirectory
-    let program: GuardProgram
+    let program: GuardLaunchCommand
     private(set) var process: ChildProcess
 
     /// An initialized data directory, made once: initdb is slow.
@@ -22,7 +22,7 @@ final class GuardedPostgres {
     ///   - realTime: permits the guard what its systemd unit does (real-time scheduling); needs root.
     init(standby: Bool, extraArguments: [String] = [], realTime: Bool = false) throws {
         directory = try TemporaryDirectory("guard", owner: geteuid() == 0 ? "postgres" : nil)
-        program = GuardProgram(
+        program = GuardLaunchCommand(
             executable: Self.guardExecutable, runtimeDirectory: directory.path,
             dataDirectory: directory.file("data"), postgres: Self.binaries + "/postgres",
             logFile: directory.file("postgres.log"))
@@ -130,7 +130,7 @@ final class GuardedPostgres {
     private var connection: [String] { ["-h", directory.path, "-p", "5439", "-U", "postgres"] }
 
     private static func launch(
-        _ program: GuardProgram, _ extra: [String], realTime: Bool = false
+        _ program: GuardLaunchCommand, _ extra: [String], realTime: Bool = false
     ) throws -> ChildProcess {
         try spawnAsOwner(program.executable, program.arguments + extra, realTime: realTime)
     }

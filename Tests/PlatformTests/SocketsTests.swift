@@ -58,7 +58,7 @@ struct SocketsTests {
         var buffer = [UInt8](repeating: 0, count: 16)
         #expect(try buffer.withUnsafeMutableBytes { try Sockets.read(accepted, into: $0) } == .wouldBlock)
         #expect(try Sockets.write(client, Array("hello".utf8)) == .bytes(5))
-        var got: Sockets.Transfer = .wouldBlock
+        var got: Sockets.TransferResult = .wouldBlock
         waitUntil("the bytes arrive") {
             got = (try? buffer.withUnsafeMutableBytes { try Sockets.read(accepted, into: $0) }) ?? .closed
             return got != .wouldBlock
@@ -122,7 +122,7 @@ struct SocketsTests {
         let loop = try EventLoop()
         let resolver = try Resolver(loop: loop)
         let answers = Mutex<[String]>([])
-        func note(_ answer: Resolver.Answer) {
+        func note(_ answer: Resolver.LookupResult) {
             #expect(loop.isCurrent)
             let count = answers.withLock { answers in
                 answers.append("\(answer.addresses.first?.isLoopback ?? false) \(answer.failure != nil)")

@@ -10,7 +10,7 @@ struct TwoSlotFileTests {
 
     init() throws { directory = try TemporaryDirectory() }
 
-    private func reload() throws -> TwoSlotFile.Loaded {
+    private func reload() throws -> TwoSlotFile.LoadResult {
         var file = TwoSlotFile(directory: directory.path)
         return try file.load()
     }
@@ -43,7 +43,7 @@ struct TwoSlotFileTests {
     @Test(arguments: 1...5)
     func theLastStateStoredIsFound(_ count: Int) throws {
         try store(count)
-        let found = TwoSlotFile.Loaded.loaded(
+        let found = TwoSlotFile.LoadResult.loaded(
             Array("state \(count)".utf8), sequence: UInt64(count), damagedSlot: nil)
         #expect(try reload() == found)
     }

@@ -5,7 +5,7 @@ import Testing
     /// Each attempt takes longer than the timeout, so only its progress lets the wait go on.
     private func attempts(seeing positions: [Int?]) -> Int {
         var count = 0
-        let outcome = Wait.run(.milliseconds(500), every: .zero) { wait -> Bool? in
+        let outcome = ProgressTimeout.run(.milliseconds(500), every: .zero) { wait -> Bool? in
             Deadline.pause(wait.deadline.remaining)
             wait.progress(to: positions[min(count, positions.count - 1)])
             count += 1

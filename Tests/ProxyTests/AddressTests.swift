@@ -10,7 +10,7 @@ struct AddressTests {
         ("fe00::1", 4), ("a01::", 4),
     ])
     func theLongestPrefixWins(host: String, alias: UInt8) throws {
-        let classes = try ClientClasses(
+        let classes = try ClientNetworkAliases(
             """
             0.0.0.0/0 127.128.0.1
             10.1.0.0/17 127.128.0.3
@@ -26,46 +26,52 @@ struct AddressTests {
         "10.0.0.0/8 127.0.0.1", "db/8 127.128.0.1", "::/0 ::1",
     ])
     func aWrongLineSpoilsTheFile(line: String) {
-        #expect(throws: Failure.self) { try ClientClasses("0.0.0.0/0 127.128.0.1\n\(line)\n") }
+        #expect(throws: Failure.self) { try ClientNetworkAliases("0.0.0.0/0 127.128.0.1\n\(line)\n") }
     }
 
     /// Test case 2 of RFC 4231.
     @Test func theCodeIsHMACWithSHA256() {
-        let code = MessageCode.of(Array("what do ya want for nothing?".utf8), key: Array("Jefe".utf8))
+        let code = HMACSHA256.of(Array("what do ya want for nothing?".utf8), key: Array("Jefe".utf8))
         #expect(code?.prefix(8) == [0x5B, 0xDC, 0xC1, 0x46, 0xBF, 0x60, 0x75, 0x4E])
     }
 
     @Test func everyByteOfAHeaderCounts() throws {
-        let header = HopHeader(client: .unix(""), node: "pg1", member: "pg2", epoch: 3, purpose: .reads)
-        let (nonce, keys) = ([UInt8](1...16), [try #require(HopSettings.Key(derivedFrom: "cafe"))])
+        let header = ForwardedClientHeader(
+            client: .unix(""), node: "pg1", member: "pg2", epoch: 3, purpose: .reads)
+        let (nonce, keys) = (
+            [UInt8](1...16), [try #require(ProxyForwardingSettings.Key(derivedFrom: "cafe"))]
+        )
         let bytes = try #require(header.bytes(nonce: nonce, keys: keys))
         #expect(
-            HopHeader.parse(bytes + [7], nonce: nonce, keys: keys) == .header(header, length: bytes.count))
+            ForwardedClientHeader.parse(bytes + [7], nonce: nonce, keys: keys)
+                == .header(header, length: bytes.count))
         for index in bytes.indices {
-            #expect(HopHeader.parse(Array(bytes[..<index]), nonce: nonce, keys: keys) == .incomplete)
+            #expect(
+                ForwardedClientHeader.parse(Array(bytes[..<index]), nonce: nonce, keys: keys) == .incomplete)
             var changed = bytes
             changed[index] ^= 1
-            if case .header = HopHeader.parse(changed, nonce: nonce, keys: keys) {
+            if case .header = ForwardedClientHeader.parse(changed, nonce: nonce, keys: keys) {
                 Issue.record("byte \(index)")
             }
         }
-        let settings = HopSettings(node: "pg1", server: nil, entry: nil, keys: keys)
-        #expect(Message(Message.hop(settings).text) == .hop(settings))
+        let settings = ProxyForwardingSettings(node: "pg1", server: nil, entry: nil, keys: keys)
+        #expect(ProxyControlMessage(ProxyControlMessage.hop(settings).text) == .hop(settings))
         #expect(!"\(settings)".contains(keys[0].hex))
     }
 
     @Test(arguments: [1, 7, 1000])
     func aPlainLoginFailsByItsSQLSTATE(piece: Int) {
         let request: [UInt8] = [0x52, 0, 0, 0, 10, 0, 0, 0, 10, 0x45, 0x5A]
-        func outcome(_ rest: [UInt8]) -> LoginWatch.Outcome {
-            var watch = LoginWatch(isEncrypted: false)
+        func outcome(_ rest: [UInt8]) -> LoginFailureDetector.Outcome {
+            var watch = LoginFailureDetector(isEncrypted: false)
             let bytes = request + rest
             return stride(from: 0, to: bytes.count, by: piece).map {
-                watch.take(Array(bytes[$0...].prefix(piece)))
+                watch.handle(Array(bytes[$0...].prefix(piece)))
             }.first { $0 != .open } ?? .open
         }
         func error(_ state: String) -> [UInt8] {
-            Refusal(kind: nil, state: state, message: String(repeating: "x", count: 200), hint: nil).bytes
+            FatalClientError(kind: nil, state: state, message: String(repeating: "x", count: 200), hint: nil)
+                .bytes
         }
         #expect(outcome([]) == .open)
         #expect(outcome(error("28P01")) == .failed(state: "28P01"))
@@ -74,9 +80,9 @@ struct AddressTests {
     }
 
     @Test func oneBusyAddressHidesNoOther() {
-        var logins = FailedLogins()
-        #expect((0..<1000).count { _ in logins.admit("10.0.0.1") } == FailedLogins.linesPerAddress)
-        #expect((0..<60).count { logins.admit("10.0.1.\($0)") } == FailedLogins.mostAddresses - 1)
+        var logins = FailedLoginLogLimiter()
+        #expect((0..<1000).count { _ in logins.admit("10.0.0.1") } == FailedLoginLogLimiter.linesPerAddress)
+        #expect((0..<60).count { logins.admit("10.0.1.\($0)") } == FailedLoginLogLimiter.mostAddresses - 1)
         #expect(logins.endWindow().map { "\($0.client) \($0.count)" } == ["10.0.0.1 990", "others 11"])
         #expect(logins.isEmpty)
     }

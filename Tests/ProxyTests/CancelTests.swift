@@ -124,10 +124,10 @@ struct CancelTests {
     }
 
     @Test func aWordIsBelievedAgainWhenNoCancelCanBeFeltAnyMore() {
-        var cancelHold = CancelHold(epoch: 1, underWay: 1)
+        var cancelHold = PostCancelReplyHold(epoch: 1, underWay: 1)
         cancelHold.readAt = Instant(nanoseconds: 100)
         #expect(!cancelHold.isOver(after: nil))
-        (cancelHold.underWay, cancelHold.believedFrom) = (0, Instant(nanoseconds: 200))
+        (cancelHold.underWay, cancelHold.cancelExpiresAt) = (0, Instant(nanoseconds: 200))
         #expect(!cancelHold.isOver(after: nil))
         cancelHold.readAt = Instant(nanoseconds: 201)
         #expect(!cancelHold.isOver(after: nil), "the cancelled statement may still be sending rows")
@@ -172,7 +172,7 @@ struct CancelledCommitTests {
         let psql = try cancelledCommit()
         try waitUntil("Postgres gave up waiting") { try postgres.psql("select count(*) from t") == "1\n" }
         #expect(psql.wait(until: .after(.seconds(20))) == .status(2))
-        #expect(psql.captured(.error).contains(Refusal.unreplicated.message))
+        #expect(psql.captured(.error).contains(FatalClientError.unreplicated.message))
     }
 
     @Test func aCommitThatAnotherSessionCancelsIsNotReportedAsDoneEither() throws {
@@ -181,7 +181,7 @@ struct CancelledCommitTests {
             try postgres.psql("select pg_cancel_backend(pid) from (\(Self.waiting)) waiting") == "t\n"
         }
         #expect(psql.wait(until: .after(.seconds(20))) == .status(2))
-        #expect(psql.captured(.error).contains(Refusal.unreplicated.message))
+        #expect(psql.captured(.error).contains(FatalClientError.unreplicated.message))
     }
 
     @Test func aCancelledCommitIsReportedOnceItIsCopied() throws {

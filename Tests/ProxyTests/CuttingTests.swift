@@ -67,7 +67,7 @@ struct CuttingTests {
         try talk.query()
         try talk.expectPassed(Reply.row + Reply.row.prefix(isInsideMessage ? 6 : 0))
         try talk.proxy.directive("hold reason=the primary is gone")
-        #expect(try talk.client.receiveToEnd() == (isInsideMessage ? [] : Refusal.cut.bytes))
+        #expect(try talk.client.receiveToEnd() == (isInsideMessage ? [] : FatalClientError.cut.bytes))
     }
 
     @Test(arguments: [false, true])
@@ -79,7 +79,7 @@ struct CuttingTests {
         try talk.server.send(replies)
         #expect(try talk.client.receive(replies.count) == replies)
         try proxy.directive("hold reason=the primary is gone")
-        #expect(try talk.client.receiveToEnd() == (isBusy ? [] : Refusal.cut.bytes))
+        #expect(try talk.client.receiveToEnd() == (isBusy ? [] : FatalClientError.cut.bytes))
     }
 
     @Test func aLowerEpochIsIgnored() throws {

@@ -7,16 +7,18 @@ import Testing
 /// Messages of a server.
 enum Reply {
     static let idle = ready("I")
-    static let row = Frame("D", [0, 1, 0, 0, 0, 1, 49]).bytes
+    static let row = ProtocolMessage("D", [0, 1, 0, 0, 0, 1, 49]).bytes
     static let commit = tag("COMMIT") + idle
-    static let cancelled = Frame("E", [UInt8]("SERROR\0C57014\0\0")).bytes
+    static let cancelled = ProtocolMessage("E", [UInt8]("SERROR\0C57014\0\0")).bytes
     /// Postgres' warning in German, with a context that is longer than all that the proxy keeps of a notice.
     static let cancelledWait =
-        Frame("N", [UInt8]("SWARNUNG\0C01000\0W\(String(repeating: "x", count: 99))\0RSyncRepWaitForLSN\0\0"))
+        ProtocolMessage(
+            "N", [UInt8]("SWARNUNG\0C01000\0W\(String(repeating: "x", count: 99))\0RSyncRepWaitForLSN\0\0")
+        )
         .bytes
 
-    static func tag(_ text: String) -> [UInt8] { Frame("C", [UInt8](text + "\0")).bytes }
-    static func ready(_ status: String) -> [UInt8] { Frame("Z", [UInt8](status)).bytes }
+    static func tag(_ text: String) -> [UInt8] { ProtocolMessage("C", [UInt8](text + "\0")).bytes }
+    static func ready(_ status: String) -> [UInt8] { ProtocolMessage("Z", [UInt8](status)).bytes }
 }
 
 /// A session whose messages the proxy reads, with the test at both ends. Its key is that of `Packet.cancel`.
@@ -34,11 +36,12 @@ struct FollowedTalk {
         server = try backend.accept()
         _ = try server.receive(Packet.startup().count)
         try expectPassed(
-            Frame("R", [0, 0, 0, 0]).bytes + Frame("K", Array(Packet.cancel[8...])).bytes + Reply.idle)
+            ProtocolMessage("R", [0, 0, 0, 0]).bytes + ProtocolMessage("K", Array(Packet.cancel[8...])).bytes
+                + Reply.idle)
     }
 
     func query() throws {
-        let query = Frame("Q", [UInt8]("select\0")).bytes
+        let query = ProtocolMessage("Q", [UInt8]("select\0")).bytes
         try client.send(query)
         _ = try server.receive(query.count)
     }
@@ -85,7 +88,7 @@ struct FollowedCancelTests {
         let talk = try FollowedTalk(isKept: isKept)
         try talk.query()
         try talk.cancel()
-        try talk.expectPassed(Reply.row + Frame("d", [1, 2]).bytes)
+        try talk.expectPassed(Reply.row + ProtocolMessage("d", [1, 2]).bytes)
         try talk.expectReleased(Reply.tag("INSERT 0 1") + Reply.idle)
         try talk.query()
         try talk.expectPassed(Reply.commit)
@@ -141,7 +144,7 @@ struct FollowedCancelTests {
         try talk.query()
         try talk.cancel()
         try talk.expectHeld(Reply.row + Reply.commit)
-        #expect(try talk.client.receiveToEnd() == Refusal.unreplicated.bytes)
+        #expect(try talk.client.receiveToEnd() == FatalClientError.unreplicated.bytes)
     }
 
     @Test(arguments: [false, true])
@@ -153,7 +156,7 @@ struct FollowedCancelTests {
         try talk.expectHeld(Array(Reply.commit[(isSplit ? 7 : 0)...]))
         try talk.proxy.route(try Backend(), epoch: 2)
         // An error can't follow a part of a message.
-        #expect(try talk.client.receiveToEnd() == (isSplit ? [] : Refusal.cut.bytes))
+        #expect(try talk.client.receiveToEnd() == (isSplit ? [] : FatalClientError.cut.bytes))
     }
 
     @Test func aDrainWaitsForAHeldReplyOfAKeptSession() throws {
@@ -161,7 +164,8 @@ struct FollowedCancelTests {
         try talk.query()
         try talk.cancel()
         let question = try talk.expectHeld(Reply.commit)
-        #expect(try talk.proxy.order(SessionOrder(epoch: 1, .hold, timeout: .milliseconds(10))).busy == 1)
+        #expect(
+            try talk.proxy.order(ProxySessionCommand(epoch: 1, .hold, timeout: .milliseconds(10))).busy == 1)
         try talk.proxy.answer(question, .copied)
         #expect(try talk.client.receive(Reply.commit.count) == Reply.commit)
     }
@@ -184,7 +188,7 @@ struct FollowedCancelTests {
         try talk.expectHeld(Array(Reply.commit[..<3]))
         try talk.server.send(Array(Reply.commit[3...]))
         try talk.proxy.route(try Backend(), epoch: 2)
-        #expect(try talk.client.receiveToEnd() == Refusal.cut.bytes)
+        #expect(try talk.client.receiveToEnd() == FatalClientError.cut.bytes)
     }
 
     @Test func aHoldWaitsForSessionsThatArePackedForAReexec() throws {
@@ -203,8 +207,8 @@ struct FollowedCancelTests {
     func aHiddenCancelHoldsOnlyAcknowledgements(isOutcomeKnown: Bool) throws {
         let talk = try FollowedTalk()
         let asking = try talk.proxy.connect()
-        try asking.send(HoldRequest(epoch: 1, mark: 5).bytes)
-        #expect(try asking.receive(1) == [HoldRequest.holding])
+        try asking.send(ReplyHoldRequest(epoch: 1, mark: 5).bytes)
+        #expect(try asking.receive(1) == [ReplyHoldRequest.holding])
         try talk.query()
         try talk.expectPassed(Reply.tag("BEGIN") + Reply.row + Reply.tag("SELECT 1") + Reply.ready("T"))
         try talk.query()

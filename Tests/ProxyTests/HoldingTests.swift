@@ -51,7 +51,8 @@ struct HoldingTests {
 
     @Test func anUpgradeHoldsBeyondTheHoldTimeUntilTheAgentIsGone() throws {
         let proxy = try RunningProxy(holdSeconds: 0.1)
-        try proxy.directive(Message.directive(.hold(reason: StandingHold.patient.rawValue)).text)
+        try proxy.directive(
+            ProxyControlMessage.directive(.hold(reason: SpecialHoldReason.patient.rawValue)).text)
         let client = try proxy.connect()
         try client.send(Packet.startup())
         #expect(client.isQuiet(milliseconds: 700))
@@ -64,9 +65,11 @@ struct HoldingTests {
         let client = try proxy.connect()
         try client.send(Packet.startup())
         try waitUntil("the client is held") { try proxy.state().held == 1 }
-        try proxy.directive(Message.directive(.hold(reason: StandingHold.lasting.rawValue)).text)
+        try proxy.directive(
+            ProxyControlMessage.directive(.hold(reason: SpecialHoldReason.lasting.rawValue)).text)
         #expect(
-            Packet.error(try client.receiveToEnd())["M"]?.hasSuffix(StandingHold.lasting.rawValue) == true)
+            Packet.error(try client.receiveToEnd())["M"]?.hasSuffix(SpecialHoldReason.lasting.rawValue)
+                == true)
         #expect(try proxy.state().held == 0)
     }
 
@@ -232,7 +235,7 @@ struct HoldingTests {
             target: ProxyTarget(epoch: 1, address: backend.address),
             validUntil: BootClock.now() + .seconds(60), cutAfter: .zero)
         route.replicationRole = "the copies"
-        try proxy.directive(Message.directive(.route(route)).text)
+        try proxy.directive(ProxyControlMessage.directive(.route(route)).text)
         #expect(Packet.error(try client.receiveToEnd())["C"] == "0A000")
         #expect(try proxy.state().refused == [.replication: 1])
         #expect(try backend.accept().receiveToEnd() == [])
@@ -272,7 +275,7 @@ struct HoldingTests {
 
     @Test func ofTooManyWhoDoNotFinishTheirFirstPacketTheOldestGoes() throws {
         let proxy = try RunningProxy()
-        let clients = try (0...Limit.unfinished).map { _ in
+        let clients = try (0...ProxyLimits.unfinished).map { _ in
             let client = try proxy.connectToRead()
             try client.send([0])
             return client

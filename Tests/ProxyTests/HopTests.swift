@@ -34,7 +34,7 @@ struct HopTests {
     private func admit(_ client: Wire, at backend: Backend) throws -> Ends {
         let server = try backend.accept()
         #expect(try server.receive(Packet.startup().count) == Packet.startup())
-        let accepted = Frame("R", [0, 0, 0, 0]).bytes
+        let accepted = ProtocolMessage("R", [0, 0, 0, 0]).bytes
         try server.send(accepted)
         #expect(try client.receive(accepted.count) == accepted)
         return (client, server)
@@ -173,21 +173,21 @@ struct HopTests {
     }
 
     @Test func aHeaderIsWorthlessOnAnotherConnection() throws {
-        let header = HopHeader(
+        let header = ForwardedClientHeader(
             client: .ipv4([127, 9, 0, 1], port: 7), node: "pg1", member: "pg2", epoch: 1, purpose: .writes)
         func challenged() throws -> (wire: Wire, nonce: [UInt8]) {
             let wire = try last.connect()
-            try wire.send(HopRequest.bytes(for: .writes))
+            try wire.send(ForwardingRequest.bytes(for: .writes))
             return (wire, Array(try wire.receive(17).dropFirst()))
         }
         let own = try challenged()
         let bytes = try #require(header.bytes(nonce: own.nonce, keys: [.init(hex: "aa")])) + Packet.startup()
         try own.wire.send(bytes)
-        #expect(try own.wire.receive(1) == [HopRequest.accepted])
+        #expect(try own.wire.receive(1) == [ForwardingRequest.accepted])
         let served = try admit(own.wire, at: backend)
         let other = try challenged()
         try other.wire.send(bytes)
-        #expect(try other.wire.receiveToEnd().first == HopRequest.declined)
+        #expect(try other.wire.receiveToEnd().first == ForwardingRequest.declined)
         #expect(backend.isQuiet(milliseconds: 50))
         withExtendedLifetime(served) {}
     }
@@ -208,7 +208,7 @@ struct HopTests {
         let old = try backend.accept()
         _ = try old.receive(Packet.startup().count)
         try last.order(.directive(.hold(reason: "a switchover")))
-        #expect(try established.client.receiveToEnd() == Refusal.cut.bytes)
+        #expect(try established.client.receiveToEnd() == FatalClientError.cut.bytes)
         try waitUntil("the client without an answer is held") { try first.state().held == 1 }
         let (next, beside) = (try Backend(), try RunningProxy())
         try Hops.writeClasses(in: beside.directory)
@@ -267,7 +267,7 @@ struct HopTests {
         let ports = Set([aliased, direct].compactMap { Sockets.peerAddress($0.server.fd)?.port })
         for proxy in [first, last] { try answer(proxy, .touched(since: 5), .touched(ports)) }
         for victim in [aliased, direct] {
-            #expect(try victim.client.receiveToEnd() == Refusal.unreplicated.bytes)
+            #expect(try victim.client.receiveToEnd() == FatalClientError.unreplicated.bytes)
         }
     }
 }

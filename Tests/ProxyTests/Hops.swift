@@ -18,8 +18,10 @@ enum Hops {
         try Files.replaceDurably(directory.file("client-classes"), Array(text.utf8))
     }
 
-    static func settings(_ node: String, _ backend: Backend, keys: [String] = ["aa"]) -> HopSettings {
-        HopSettings(
+    static func settings(_ node: String, _ backend: Backend, keys: [String] = ["aa"])
+        -> ProxyForwardingSettings
+    {
+        ProxyForwardingSettings(
             node: node, server: backend.address, entry: backend.address, keys: keys.map { .init(hex: $0) })
     }
 
@@ -39,7 +41,8 @@ enum Hops {
     static func clients(in directory: TemporaryDirectory) throws -> [ProxiedClient] {
         let loop = try EventLoop()
         var found: [ProxiedClient]?
-        let call = try #require(ProxyCall(in: directory.path, on: loop, until: Deadline.after(.seconds(60))))
+        let call = try #require(
+            ProxyControlRequest(in: directory.path, on: loop, until: Deadline.after(.seconds(60))))
         call.listClients {
             found = $0
             loop.post { loop.stop() }
@@ -52,5 +55,5 @@ enum Hops {
 extension RunningProxy {
     var address: SocketAddress { .ipv4([127, 0, 0, 1], port: port) }
 
-    func order(_ message: Message) throws { try directive(message.text) }
+    func order(_ message: ProxyControlMessage) throws { try directive(message.text) }
 }

@@ -5,12 +5,14 @@ import Testing
 
 struct MessageFlowTests {
     /// The highest risk of some replies, which must not depend on how they are split into reads.
-    private func risk(of bytes: [UInt8], after earlier: [UInt8] = []) -> ReplyRisk {
-        var whole = MessageFlow()
-        _ = (Frame("R").bytes + Reply.idle + earlier).withUnsafeBytes { whole.takeFromServer($0) }
+    private func risk(of bytes: [UInt8], after earlier: [UInt8] = []) -> CommitAcknowledgementRisk {
+        var whole = ProtocolMessageTracker()
+        _ = (ProtocolMessage("R").bytes + Reply.idle + earlier).withUnsafeBytes {
+            whole.handleServerBytes($0)
+        }
         var bytewise = whole
-        let risk = bytes.withUnsafeBytes { whole.takeFromServer($0) }
-        #expect(bytes.map { [$0].withUnsafeBytes { bytewise.takeFromServer($0) } }.max() == risk)
+        let risk = bytes.withUnsafeBytes { whole.handleServerBytes($0) }
+        #expect(bytes.map { [$0].withUnsafeBytes { bytewise.handleServerBytes($0) } }.max() == risk)
         return risk
     }
 
@@ -23,8 +25,8 @@ struct MessageFlowTests {
             ("behind a ROLLBACK", block + Reply.tag("ROLLBACK"), Reply.tag("INSERT 0 1")),
             ("behind a COMMIT", block + Reply.tag("COMMIT"), Reply.tag("INSERT 0 1")),
             ("Sync", Reply.tag("INSERT 0 1"), Reply.idle),
-            ("Sync behind a suspended portal", Reply.row + Frame("s").bytes, Reply.idle),
-            ("FunctionCall", Frame("V", [0, 0, 0, 0]).bytes, Reply.idle),
+            ("Sync behind a suspended portal", Reply.row + ProtocolMessage("s").bytes, Reply.idle),
+            ("FunctionCall", ProtocolMessage("V", [0, 0, 0, 0]).bytes, Reply.idle),
             ("an impossible length", [], [67, 0, 0, 0, 0]),
         ]
         for (name, earlier, bytes) in cases {
@@ -34,7 +36,7 @@ struct MessageFlowTests {
 
     @Test func theseRepliesCannot() {
         let cases: [(String, [UInt8])] = [
-            ("rows", Reply.row + Frame("d", Reply.commit).bytes),
+            ("rows", Reply.row + ProtocolMessage("d", Reply.commit).bytes),
             ("an error", Reply.row + Reply.cancelled + Reply.idle),
             (
                 "a block",
@@ -42,7 +44,7 @@ struct MessageFlowTests {
             ),
             ("ROLLBACK", Reply.tag("START TRANSACTION") + Reply.tag("ROLLBACK") + Reply.idle),
             ("a Sync alone", Reply.idle),
-            ("another notice", Frame("N", [UInt8]("MRSyncRepWaitForLSN\0\0")).bytes + Reply.row),
+            ("another notice", ProtocolMessage("N", [UInt8]("MRSyncRepWaitForLSN\0\0")).bytes + Reply.row),
             ("the warning itself", Reply.cancelledWait),
         ]
         for (name, bytes) in cases { #expect(risk(of: bytes) == .none, "\(name)") }
@@ -54,18 +56,18 @@ struct MessageFlowTests {
 
     @Test func timeDoesNotSpendACancelWhoseBatchIsUnanswered() {
         let late = Instant(nanoseconds: 2)
-        let hold = CancelHold(
-            epoch: 1, believedFrom: Instant(nanoseconds: 1), lastBatch: 1, readAt: late, askedAt: late)
-        #expect(!hold.isOver(after: MessageFlow()))
+        let hold = PostCancelReplyHold(
+            epoch: 1, cancelExpiresAt: Instant(nanoseconds: 1), lastBatch: 1, readAt: late, askedAt: late)
+        #expect(!hold.isOver(after: ProtocolMessageTracker()))
     }
 
     @Test func aCountThatWasOnceTooLowSpendsNoCancel() {
-        var flow = MessageFlow()
-        let hold = CancelHold(epoch: 1, lastBatch: 1)
-        _ = (Frame("R").bytes + Reply.idle).withUnsafeBytes { flow.takeFromServer($0) }
+        var flow = ProtocolMessageTracker()
+        let hold = PostCancelReplyHold(epoch: 1, lastBatch: 1)
+        _ = (ProtocolMessage("R").bytes + Reply.idle).withUnsafeBytes { flow.handleServerBytes($0) }
         #expect(hold.isOver(after: flow))
-        _ = (Reply.cancelled + Reply.idle).withUnsafeBytes { flow.takeFromServer($0) }
-        Frame("Q").bytes.withUnsafeBytes { flow.takeFromClient($0) }
+        _ = (Reply.cancelled + Reply.idle).withUnsafeBytes { flow.handleServerBytes($0) }
+        ProtocolMessage("Q").bytes.withUnsafeBytes { flow.handleClientBytes($0) }
         #expect(!hold.isOver(after: flow))
     }
 }

@@ -58,7 +58,7 @@ struct PoolerTests {
         #expect(throws: SystemError.self) { try UnixListener(in: directory.path, port: 5432) }
         close(theirs)
         let ours = try UnixListener(in: directory.path, port: 5432)
-        #expect(Sockets.answers(directory.file(".s.PGSQL.5432")))
+        #expect(Sockets.hasListener(directory.file(".s.PGSQL.5432")))
         close(ours.listener)
         ours.remove()
         #expect(!Files.exists(directory.file(".s.PGSQL.5432")))

@@ -156,24 +156,24 @@ struct ProgramTests {
     }
 }
 
-/// What a `ProxyClient` reported, from its thread to the test's.
+/// What a `ProxyControlClient` reported, from its thread to the test's.
 private final class Reports: Sendable {
     let questions = Mutex(0)
-    private let list = Mutex<[ProxyClient.Report]>([])
-    var all: [ProxyClient.Report] { list.withLock { $0 } }
-    func add(_ report: ProxyClient.Report) { list.withLock { $0.append(report) } }
+    private let list = Mutex<[ProxyControlClient.ConnectionReport]>([])
+    var all: [ProxyControlClient.ConnectionReport] { list.withLock { $0 } }
+    func add(_ report: ProxyControlClient.ConnectionReport) { list.withLock { $0.append(report) } }
 }
 
-/// A `ProxyClient` on a loop of its own. `@unchecked Sendable`: `client` is touched on the loop only.
+/// A `ProxyControlClient` on a loop of its own. `@unchecked Sendable`: `client` is touched on the loop only.
 private final class Agent: @unchecked Sendable {
     private let loop: EventLoop
     private let thread: Thread
-    private let client: ProxyClient
+    private let client: ProxyControlClient
 
     init(_ directory: String, _ reports: Reports) throws {
         let loop = try EventLoop()
         self.loop = loop
-        client = ProxyClient(
+        client = ProxyControlClient(
             loop: loop, runtimeDirectory: directory, session: 7, cluster: "main",
             question: { question, answer in
                 guard question.subject == .client(process: 7) else { return }

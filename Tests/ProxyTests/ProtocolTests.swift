@@ -79,7 +79,7 @@ struct StartupPacketTests {
     }
 
     @Test func aRefusalIsWhatPostgresWouldSay() {
-        let bytes = Refusal.nowhere(.writes, "because").bytes
+        let bytes = FatalClientError.nowhere(.writes, "because").bytes
         #expect(bytes[1..<5].reduce(0) { $0 << 8 | Int($1) } == bytes.count - 1)
         let fields = Packet.error(bytes)
         #expect(fields["S"] == "FATAL")
@@ -105,24 +105,26 @@ struct OrderTests {
     }
 
     @Test func anOlderEpochIsIgnoredEvenAfterAHold() throws {
-        var book = DirectiveBook()
-        let first = [book.take(try route(7)), book.take(.hold(reason: "gone")), book.take(try route(6))]
+        var book = DirectiveTracker()
+        let first = [
+            book.handle(try route(7)), book.handle(.hold(reason: "gone")), book.handle(try route(6)),
+        ]
         #expect(first == [.accepted, .accepted, .stale(highestEpoch: 7)])
         #expect(book.directive == .hold(reason: "gone"))
-        let second = [book.take(try route(7)), book.take(try route(8))]
+        let second = [book.handle(try route(7)), book.handle(try route(8))]
         #expect(second == [.accepted, .accepted])
     }
 
     @Test func anOlderAgentIsTurnedAwayAndAnotherClusterBeginsAnew() throws {
-        var book = DirectiveBook()
+        var book = DirectiveTracker()
         _ = book.welcome(session: 5, cluster: "a")
-        _ = book.take(try route(7))
+        _ = book.handle(try route(7))
         let taken = [book.welcome(session: 4, cluster: "a"), book.welcome(session: 5, cluster: "a")]
         #expect(taken == [false, true])
         #expect(book.directive == (try route(7)))
         _ = book.welcome(session: 6, cluster: "b")
         #expect(book.directive.target == nil)
-        let verdict = book.take(try route(1))
+        let verdict = book.handle(try route(1))
         #expect(verdict == .accepted)
     }
 
@@ -132,13 +134,13 @@ struct OrderTests {
             route.clusterID = cluster
             return .route(route)
         }
-        var book = DirectiveBook()
+        var book = DirectiveTracker()
         // An agent of an earlier version does not say whose epochs these are.
         let orders = try [
             route(7, of: nil), route(6, of: "main-1"), route(8, of: "main-1"), route(7, of: "main-1"),
             route(1, of: "main-2"),
         ]
-        let verdicts = orders.map { book.take($0) }
+        let verdicts = orders.map { book.handle($0) }
         #expect(
             verdicts == [
                 .accepted, .stale(highestEpoch: 7), .accepted, .stale(highestEpoch: 8), .accepted,
@@ -169,7 +171,7 @@ struct OrderTests {
         var full = route
         (full.clusterID, full.replicationRole) = ("main-1", "the copies = x")
         full.others = [address, try #require(SocketAddress(host: "10.0.0.3", port: 5433))]
-        let messages: [Message] = [
+        let messages: [ProxyControlMessage] = [
             .hello(session: .max, cluster: "main"), .directive(.route(route)), .directive(.route(full)),
             .directive(.hold(reason: "no primary, yet")), .readDirective(.route(route)),
             .ask(id: 1, ProxyQuestion(epoch: 2, .client(process: 3))),
@@ -183,7 +185,7 @@ struct OrderTests {
             .answer(id: 1, .touched([1, 2])), .answer(id: 1, .touched([])), .answer(id: 1, .touched(nil)),
             .askState, .welcome, .refused("why"), .ignored("epoch 7 was seen"), .state(state),
         ]
-        for message in messages { #expect(Message(message.text) == message) }
+        for message in messages { #expect(ProxyControlMessage(message.text) == message) }
     }
 
     @Test(
@@ -195,12 +197,12 @@ struct OrderTests {
             "route epoch=1 host=10.0.0.1 port=1 valid_until=-9223372036854775808 cut_after=1",
         ])
     func nonsenseIsNoMessage(text: String) {
-        #expect(Message(text) == nil)
+        #expect(ProxyControlMessage(text) == nil)
     }
 
     @Test func aLongReasonIsCutBetweenCharacters() {
-        let text = Message.directive(.hold(reason: String(repeating: "é\n", count: 2000))).text
-        #expect(text.utf8.count <= Message.limit)
+        let text = ProxyControlMessage.directive(.hold(reason: String(repeating: "é\n", count: 2000))).text
+        #expect(text.utf8.count <= ProxyControlMessage.limit)
         #expect(!text.contains("\n"))
     }
 }

@@ -60,7 +60,7 @@ final class ProxyProcess {
     }
 
     /// Gives any order as that agent.
-    func send(_ message: Message) throws {
+    func send(_ message: ProxyControlMessage) throws {
         let orders = try orders ?? greet()
         self.orders = orders
         try orders.send(Array(message.text.utf8))
@@ -68,7 +68,7 @@ final class ProxyProcess {
 
     /// As the same agent.
     func hold(_ reason: String) throws {
-        try orders?.send(Array(Message.directive(.hold(reason: reason)).text.utf8))
+        try orders?.send(Array(ProxyControlMessage.directive(.hold(reason: reason)).text.utf8))
     }
 
     private func greet() throws -> Wire {
@@ -89,7 +89,7 @@ final class ProxyProcess {
     func state() throws -> ProxyState {
         let asking = try Wire.connect(path: ProxyServer.socketPath(directory.path))
         try asking.send(Array("state".utf8))
-        guard case .state(let state) = Message(try asking.receiveText()) else {
+        guard case .state(let state) = ProxyControlMessage(try asking.receiveText()) else {
             throw Wire.Failure(description: "no state")
         }
         return state

@@ -11,7 +11,7 @@ struct ReadingTests {
         var route = ProxyRoute(
             target: target, validUntil: BootClock.now() + .seconds(60), cutAfter: .seconds(1))
         route.others = others.map(\.address)
-        try proxy.directive(Message.readDirective(.route(route)).text)
+        try proxy.directive(ProxyControlMessage.readDirective(.route(route)).text)
         try waitUntil("it is known") { try proxy.state().readPort == backend.port }
     }
 

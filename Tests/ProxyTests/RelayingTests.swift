@@ -35,8 +35,8 @@ struct RelayingTests {
     @Test func aBulkStreamComesToItsEndInEitherDirection() throws {
         let (proxy, client, server) = try session()
         for (source, sink) in [(server, client), (client, server), (server, client)] {
-            for number in 0..<Limit.bulkBytes / Limit.bulkPieceBytes + 20 {
-                let piece = [UInt8](repeating: UInt8(number % 251), count: Limit.bulkPieceBytes)
+            for number in 0..<ProxyLimits.bulkBytes / ProxyLimits.bulkPieceBytes + 20 {
+                let piece = [UInt8](repeating: UInt8(number % 251), count: ProxyLimits.bulkPieceBytes)
                 try source.send(piece)
                 try #require(try sink.receive(piece.count) == piece)
             }

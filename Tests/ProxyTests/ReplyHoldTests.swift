@@ -111,8 +111,8 @@ struct ReplyHoldTests {
     @Test func aHoldWhoseOutcomeIsLostSuspectsEverySession() throws {
         let talk = try session(far)
         let asking = try far.connect()
-        try asking.send(HoldRequest(epoch: 1, mark: 5).bytes)
-        #expect(try asking.receive(1) == [HoldRequest.holding])
+        try asking.send(ReplyHoldRequest(epoch: 1, mark: 5).bytes)
+        #expect(try asking.receive(1) == [ReplyHoldRequest.holding])
         asking.close()
         try talk.server.send([1])
         #expect(try talk.client.receiveToEnd() == [])
@@ -122,8 +122,8 @@ struct ReplyHoldTests {
     @Test func aHeldReplyOutlastsOverlappingHoldsButNotAnEndlessRow() throws {
         func hold() throws -> Wire {
             let asking = try far.connect()
-            try asking.send(HoldRequest(epoch: 1, mark: 5).bytes)
-            #expect(try asking.receive(1) == [HoldRequest.holding])
+            try asking.send(ReplyHoldRequest(epoch: 1, mark: 5).bytes)
+            #expect(try asking.receive(1) == [ReplyHoldRequest.holding])
             return asking
         }
         let talk = try session(far)
@@ -136,7 +136,7 @@ struct ReplyHoldTests {
             try last.send([ReplyHold.Outcome.login.rawValue])
             last = next
         }
-        #expect(sentAt.elapsed >= Limit.furtherHolds)
+        #expect(sentAt.elapsed >= ProxyLimits.furtherHolds)
         try #require(!talk.client.isQuiet(milliseconds: 0))
         #expect(try talk.client.receive(1) == [1])
         withExtendedLifetime(last) {}
@@ -150,12 +150,12 @@ struct ReplyHoldTests {
             try opening.client.send(Self.ambiguous)
             try answer(near, .mark, .marked(5, hosts: ["127.0.0.1"]))
             let request = try peer.accept()
-            _ = try request.receive(HoldRequest.length)
+            _ = try request.receive(ReplyHoldRequest.length)
             guard isInTime else {
                 #expect(try request.receiveToEnd() == [ReplyHold.Outcome.login.rawValue])
                 continue
             }
-            try request.send([HoldRequest.holding])
+            try request.send([ReplyHoldRequest.holding])
             #expect(try opening.server.receive(Self.ambiguous.count) == Self.ambiguous)
         }
     }
@@ -163,7 +163,7 @@ struct ReplyHoldTests {
     @Test func aRequestUnderAnotherEpochHoldsNothing() throws {
         let talk = try session(far)
         let asking = try far.connect()
-        try asking.send(HoldRequest(epoch: 2, mark: 5).bytes)
+        try asking.send(ReplyHoldRequest(epoch: 2, mark: 5).bytes)
         #expect(try asking.receiveToEnd() == [])
         try talk.server.send([1])
         #expect(try talk.client.receive(1) == [1])
@@ -176,8 +176,8 @@ struct ReplyHoldTests {
         try opening.client.send(Self.ambiguous)
         try answer(near, .mark, .marked(5, hosts: []))
         let asked = try old.accept()
-        #expect(try asked.receive(HoldRequest.length) == HoldRequest(epoch: 1, mark: 5).bytes)
-        try asked.send(Refusal.protocolViolation("unsupported frontend protocol").bytes)
+        #expect(try asked.receive(ReplyHoldRequest.length) == ReplyHoldRequest(epoch: 1, mark: 5).bytes)
+        try asked.send(FatalClientError.protocolViolation("unsupported frontend protocol").bytes)
         #expect(opening.server.isQuiet(milliseconds: 50))
         try answer(near, .copies, .copied)
         #expect(try opening.server.receive(Self.ambiguous.count) == Self.ambiguous)

@@ -46,7 +46,7 @@ final class RunningProxy {
         loop.stop()
         thread.join()
         server.stop()
-        loop.dropWhatWaits()
+        loop.discardPendingWork()
     }
 
     func connect() throws -> Wire { try Wire.connect(port: port) }
@@ -65,10 +65,10 @@ final class RunningProxy {
     /// Returns once the proxy has taken the order. Until then a new client could overtake it.
     func directive(_ directive: String) throws {
         try say(directive)
-        try say(Message.askState.text)
+        try say(ProxyControlMessage.askState.text)
         while true {
             let text = try orders.receiveText()
-            if case .state = Message(text) { return }
+            if case .state = ProxyControlMessage(text) { return }
             unheard.append(text)
         }
     }
@@ -80,7 +80,7 @@ final class RunningProxy {
             return ahead
         }
         let text = try hear()
-        guard case .ask(let id, let question) = Message(text) else {
+        guard case .ask(let id, let question) = ProxyControlMessage(text) else {
             throw Wire.Failure(description: "no question: \(text)")
         }
         return (id, question)
@@ -94,7 +94,7 @@ final class RunningProxy {
     func settle() throws {
         let asking = try Wire.connect(path: ProxyServer.socketPath(directory.path))
         for _ in 0..<2 {
-            try asking.send(Array(Message.askClients(from: 0).text.utf8))
+            try asking.send(Array(ProxyControlMessage.askClients(from: 0).text.utf8))
             _ = try asking.receiveText()
         }
     }
@@ -118,7 +118,7 @@ final class RunningProxy {
     }
 
     func answer(_ id: UInt64, _ answer: ProxyAnswer) throws {
-        try say(Message.answer(id: id, answer).text)
+        try say(ProxyControlMessage.answer(id: id, answer).text)
     }
 
     /// Answers the next question, which must be about the client of this process.
@@ -160,13 +160,13 @@ final class RunningProxy {
         let until = Deadline.after(.seconds(forSeconds))
         var route = ProxyRoute(target: target, validUntil: until, cutAfter: .seconds(cutAfter))
         (route.peerProxies, route.keepsSessions) = (peers, keepsSessions)
-        try directive(Message.directive(.route(route)).text)
+        try directive(ProxyControlMessage.directive(.route(route)).text)
     }
 
-    func order(_ order: SessionOrder) throws -> SessionTally {
+    func order(_ order: ProxySessionCommand) throws -> SessionTally {
         let asking = try Wire.connect(path: ProxyServer.socketPath(directory.path))
-        try asking.send(Array(Message.order(order).text.utf8))
-        guard case .tally(let tally) = Message(try asking.receiveText()) else {
+        try asking.send(Array(ProxyControlMessage.order(order).text.utf8))
+        guard case .tally(let tally) = ProxyControlMessage(try asking.receiveText()) else {
             throw Wire.Failure(description: "no tally")
         }
         return tally
@@ -175,7 +175,7 @@ final class RunningProxy {
     func state() throws -> ProxyState {
         let asking = try Wire.connect(path: ProxyServer.socketPath(directory.path))
         try asking.send(Array("state".utf8))
-        guard case .state(let state) = Message(try asking.receiveText()) else {
+        guard case .state(let state) = ProxyControlMessage(try asking.receiveText()) else {
             throw Wire.Failure(description: "no state")
         }
         return state

@@ -121,21 +121,21 @@ struct SuccessionTests {
         var record = SessionRecord(client: 5)
         (record.received, record.holdUntil) = ([0, 255, 16], Instant(nanoseconds: 77))
         let target = ProxyTarget(epoch: 3, address: try #require(SocketAddress(host: "fdaa::3", port: 5433)))
-        var pipe = Pipe(isBetweenCommands: true)
+        var pipe = RelayBuffer(isBetweenCommands: true)
         (pipe.pending, pipe.isEnding) = ([9, 10], true)
         var other = SessionRecord(client: 6)
-        (other.peer, other.arrival) = (target.address, Arrival(node: "pg1", epoch: 3))
+        (other.peer, other.arrival) = (target.address, ForwardedClientOrigin(node: "pg1", epoch: 3))
         other.server = .init(
             fd: 7, target: target, serverAddress: target.address, toServer: pipe,
-            cancelHold: CancelHold(
-                epoch: 3, underWay: 1, believedFrom: Instant(nanoseconds: 88), lastBatch: nil))
+            cancelHold: PostCancelReplyHold(
+                epoch: 3, underWay: 1, cancelExpiresAt: Instant(nanoseconds: 88), lastBatch: nil))
         var upgradeState = UpgradeState()
         (upgradeState.lock, upgradeState.control.listener, upgradeState.control.agent) = (3, 4, 8)
         _ = upgradeState.control.book.welcome(session: 2, cluster: "main")
         var route = ProxyRoute(target: target, validUntil: Instant(nanoseconds: 9), cutAfter: .nanoseconds(1))
         route.clusterID = "main-1"
-        _ = upgradeState.control.book.take(.route(route))
-        _ = upgradeState.control.book.take(.hold(reason: "an election"))
+        _ = upgradeState.control.book.handle(.route(route))
+        _ = upgradeState.control.book.handle(.hold(reason: "an election"))
         upgradeState.listenerGroups = [(.port(.writes), [10, 11]), (.socket, [])]
         upgradeState.sessions = [(.port(.writes), record), (.socket, other)]
         let bytes = upgradeState.bytes
@@ -144,7 +144,7 @@ struct SuccessionTests {
         #expect(read.control == upgradeState.control)
         #expect(Set(read.descriptors) == Set(3...8).union([10, 11]))
         for wrong in ["", "matriarch-proxy 2\n\n", "matriarch-proxy 1\nsession writes client=x\n\n"] {
-            #expect(throws: UpgradeState.Unreadable.self) { try UpgradeState(Array(wrong.utf8)) }
+            #expect(throws: UpgradeState.UpgradeStateParseError.self) { try UpgradeState(Array(wrong.utf8)) }
         }
     }
 }

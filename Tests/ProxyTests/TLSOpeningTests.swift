@@ -15,7 +15,7 @@ enum TLSRecords {
 }
 
 struct TLSOpeningTests {
-    private typealias Case = (String, [UInt8], TLSOpening.Finding)
+    private typealias Case = (String, [UInt8], TLSFirstPacketClassifier.PacketClassification)
 
     private static let hello = TLSRecords.record(22, 200) + TLSRecords.record(20, 1)
 
@@ -47,23 +47,23 @@ struct TLSOpeningTests {
             ("CBC", Self.old(finished: 96, 128), .possibleCancel),
         ]
         for (name, bytes, expected) in cases {
-            var (whole, bytewise) = (TLSOpening(), TLSOpening())
-            whole.takeFromClient(bytes)
-            for byte in bytes { bytewise.takeFromClient([byte]) }
+            var (whole, bytewise) = (TLSFirstPacketClassifier(), TLSFirstPacketClassifier())
+            whole.handleClientBytes(bytes)
+            for byte in bytes { bytewise.handleClientBytes([byte]) }
             #expect(whole.finding == expected && bytewise.finding == expected, "\(name)")
         }
     }
 
     @Test func onlyASecondAnswerProvesALogin() {
-        var opening = TLSOpening()
-        opening.takeFromServer(TLSRecords.data(900, 69))
-        opening.takeFromClient(Self.new(69, 61))
-        opening.takeFromServer(TLSRecords.data(19))
+        var opening = TLSFirstPacketClassifier()
+        opening.handleServerBytes(TLSRecords.data(900, 69))
+        opening.handleClientBytes(Self.new(69, 61))
+        opening.handleServerBytes(TLSRecords.data(19))
         #expect(!opening.isAnswered)
-        opening.takeFromServer(TLSRecords.data(272, 272))
+        opening.handleServerBytes(TLSRecords.data(272, 272))
         #expect(opening.isAnswered && !opening.isLogin)
-        opening.takeFromClient(TLSRecords.data(70))
-        opening.takeFromServer(TLSRecords.data(110))
+        opening.handleClientBytes(TLSRecords.data(70))
+        opening.handleServerBytes(TLSRecords.data(110))
         #expect(opening.isLogin)
     }
 }

@@ -48,7 +48,7 @@ struct TerminationTests {
             target: ProxyTarget(epoch: epoch, address: postgres.address),
             validUntil: .after(.seconds(isDraining ? 0 : 120)), cutAfter: .seconds(120))
         (route.terminatesTLS, route.isDraining) = (true, isDraining)
-        try proxy.directive(Message.directive(.route(route)).text)
+        try proxy.directive(ProxyControlMessage.directive(.route(route)).text)
     }
 
     private func psql(_ options: String, through port: UInt16? = nil) throws -> ChildProcess {
@@ -62,7 +62,7 @@ struct TerminationTests {
     /// Plays the agent until psql ends, and returns what psql has printed.
     private func outcome(of psql: ChildProcess) throws -> String {
         let stored = try postgres.psql("select rolpassword from pg_authid where rolname = 'app'").dropLast()
-        let verifier = Verifier(String(try #require(stored.split(separator: "$").last)))
+        let verifier = SCRAMVerifier(String(try #require(stored.split(separator: "$").last)))
         try waitUntil("psql ends") {
             if let (id, question) = try proxy.questionIfAny() {
                 let admission = ProxyAnswer.admission(historyEnd: .max, verifier: verifier)
@@ -132,18 +132,20 @@ struct TerminationTests {
     }
 
     @Test func aClientThatSawAThirdCertificateIsRefused() throws {
-        var rebinding = ChannelRebinding(shown: [1], actual: [2], isStranger: false, user: [])
-        let offer = Frame("R", [0, 0, 0, 10] + SCRAM.boundMechanism + [0, 0]).bytes
+        var rebinding = SCRAMBindingTranslator(shown: [1], actual: [2], isStranger: false, user: [])
+        let offer = ProtocolMessage("R", [0, 0, 0, 10] + SCRAM.boundMechanism + [0, 0]).bytes
         let first = SCRAM.firstMessage(SCRAM.boundMechanism, SCRAM.boundHeader + "n=,r=a".utf8).bytes
-        let challenge = Frame("R", [0, 0, 0, 11] + "r=ab,s=c,i=1".utf8).bytes
+        let challenge = ProtocolMessage("R", [0, 0, 0, 11] + "r=ab,s=c,i=1".utf8).bytes
         let proof = [UInt8](repeating: 0, count: 32).base64
-        let last = Frame("p", "c=".utf8 + (SCRAM.boundHeader + [3]).base64 + ",r=ab,p=".utf8 + proof).bytes
-        try offer.withUnsafeBytes { try rebinding.take(fromServer: $0) }
-        try first.withUnsafeBytes { try rebinding.take(fromClient: $0) }
-        try challenge.withUnsafeBytes { try rebinding.take(fromServer: $0) }
-        try rebinding.take(nil)
-        let refusal = #expect(throws: Refusal.self) {
-            try last.withUnsafeBytes { try rebinding.take(fromClient: $0) }
+        let last = ProtocolMessage(
+            "p", "c=".utf8 + (SCRAM.boundHeader + [3]).base64 + ",r=ab,p=".utf8 + proof
+        ).bytes
+        try offer.withUnsafeBytes { try rebinding.handle(fromServer: $0) }
+        try first.withUnsafeBytes { try rebinding.handle(fromClient: $0) }
+        try challenge.withUnsafeBytes { try rebinding.handle(fromServer: $0) }
+        try rebinding.handle(nil)
+        let refusal = #expect(throws: FatalClientError.self) {
+            try last.withUnsafeBytes { try rebinding.handle(fromClient: $0) }
         }
         #expect(refusal?.message == "SCRAM channel binding check failed")
     }

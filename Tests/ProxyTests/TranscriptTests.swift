@@ -5,34 +5,37 @@ import Testing
 
 /// What the proxy concludes from the messages of a kept session.
 @Suite struct TranscriptTests {
-    private static func query(_ text: String) -> [UInt8] { Frame("Q", [UInt8](text) + [0]).bytes }
+    private static func query(_ text: String) -> [UInt8] { ProtocolMessage("Q", [UInt8](text) + [0]).bytes }
     private static func parse(_ name: String, _ text: String) -> [UInt8] {
-        Frame("P", [UInt8]("\(name)\0\(text)\0\0\0")).bytes
+        ProtocolMessage("P", [UInt8]("\(name)\0\(text)\0\0\0")).bytes
     }
     private static func bind(_ statement: String, _ value: String = "") -> [UInt8] {
         let head = [UInt8]("\0\(statement)\0\0\0\0\u{1}")
-        return Frame("B", head + UInt32(value.utf8.count).bigEndianBytes + value.utf8 + [0, 0]).bytes
+        return ProtocolMessage("B", head + UInt32(value.utf8.count).bigEndianBytes + value.utf8 + [0, 0])
+            .bytes
     }
 
     /// Messages by their types. `I` and `T` stand for ReadyForQuery with that status.
     private static func messages(_ types: String) -> [UInt8] {
         types.unicodeScalars.flatMap {
-            "IT".unicodeScalars.contains($0) ? Frame("Z", [UInt8($0.value)]).bytes : Frame($0).bytes
+            "IT".unicodeScalars.contains($0)
+                ? ProtocolMessage("Z", [UInt8($0.value)]).bytes : ProtocolMessage($0).bytes
         }
     }
 
     /// Takes turns, the client first, after a login. Each byte comes alone, and then all at once.
-    private func transcripts(_ turns: [UInt8]...) -> [Transcript] {
+    private func transcripts(_ turns: [UInt8]...) -> [SessionProtocolState] {
         [1, 1 << 30].map { size in
-            var transcript = Transcript()
-            for (index, turn) in ([Frame("R", [0, 0, 0, 0]).bytes + Self.messages("I")] + turns).enumerated()
+            var transcript = SessionProtocolState()
+            for (index, turn) in ([ProtocolMessage("R", [0, 0, 0, 0]).bytes + Self.messages("I")] + turns)
+                .enumerated()
             {
                 for start in stride(from: 0, to: turn.count, by: size) {
                     turn[start...].prefix(size).withUnsafeBytes {
                         if index % 2 == 0 {
-                            transcript.takeFromServer($0)
+                            transcript.handleServerBytes($0)
                         } else {
-                            _ = transcript.takeFromClient($0)
+                            _ = transcript.handleClientBytes($0)
                         }
                     }
                 }
@@ -56,7 +59,7 @@ import Testing
     ) {
         let turns = [first, answer, second, secondAnswer].map(Self.messages)
         for transcript in transcripts(turns[0], turns[1], turns[2], turns[3]) {
-            #expect(transcript.flow.isIdle == isIdle && !transcript.flow.isConfused)
+            #expect(transcript.flow.isIdle == isIdle && !transcript.flow.isCountUnreliable)
         }
     }
 
@@ -67,7 +70,9 @@ import Testing
     ])
     func aHoldStopsBeforeTheNextTransaction(_ sent: String, _ answer: String, _ next: String, passed: Int) {
         for var transcript in transcripts(Self.messages(sent), Self.messages(answer)) {
-            let count = Self.messages(next).withUnsafeBytes { transcript.takeFromClient($0, holding: true) }
+            let count = Self.messages(next).withUnsafeBytes {
+                transcript.handleClientBytes($0, holding: true)
+            }
             #expect(count == 5 * passed)
         }
     }
@@ -167,17 +172,18 @@ import Testing
 
     @Test func aCallWithoutABindStopsAMove() {
         let executed = Self.parse("s", "select set_config($1, '', false)") + Self.query("execute s ('a.b')")
-        let call = { (function: UInt32) in Frame("F", function.bigEndianBytes).bytes }
+        let call = { (function: UInt32) in ProtocolMessage("F", function.bigEndianBytes).bytes }
         for (bytes, hazards) in [
-            (executed, Hazards.computedName), (call(2078), .computedName), (call(20000), .anyFunction),
-            (call(952), Hazards()),
+            (executed, SessionStateHazards.computedName), (call(2078), .computedName),
+            (call(20000), .anyFunction),
+            (call(952), SessionStateHazards()),
         ] {
             #expect(transcripts(bytes).allSatisfy { $0.settings.hazards == hazards })
         }
     }
 
     @Test func backslashesAreReadAsTheServerDoes() {
-        let report = Frame("S", [UInt8]("standard_conforming_strings\0off\0")).bytes
+        let report = ProtocolMessage("S", [UInt8]("standard_conforming_strings\0off\0")).bytes
         for transcript in transcripts([], report, Self.query(#"select '\''; set a.b = 1"#)) {
             #expect(transcript.settings.names == [[UInt8]("a.b")])
         }
@@ -186,10 +192,13 @@ import Testing
     @Test func aSessionFromRelease04IsNotKnownWellEnoughToMove() throws {
         var payload = UpgradeState.Payload()
         let old = "startup=\(payload.load([0, 0, 0, 9, 0, 3, 0, 0, 0])) client_frame=0,0,0 server_frame=0,0,0"
-        let first = try #require(FollowedRecord(Fields(old + " unanswered=0 status=73"), payload))
+        let first = try #require(
+            FollowedSessionRecord(KeyValueFields(old + " unanswered=0 status=73"), payload))
         let text = first.pairs(&payload).map { "\($0)=\($1)" }.joined(separator: " ")
-        #expect(first.kept?.transcript.hasUnreadPast == true)
-        #expect(FollowedRecord(Fields(text), payload)?.kept?.transcript.hasUnreadPast == true)
+        #expect(first.kept?.transcript.mayHaveMissedSettings == true)
+        #expect(
+            FollowedSessionRecord(KeyValueFields(text), payload)?.kept?.transcript.mayHaveMissedSettings
+                == true)
     }
 
     @Test func aNameMayBeAParameter() {
@@ -200,7 +209,7 @@ import Testing
     }
 
     @Test func tooManyNamesAreNotForgottenSilently() {
-        let text = (0...Limit.settingNames).map { "set app.a\($0) = 1;" }.joined()
+        let text = (0...ProxyLimits.settingNames).map { "set app.a\($0) = 1;" }.joined()
         for transcript in transcripts(Self.query(text)) { #expect(transcript.settings.isIncomplete) }
     }
 
@@ -214,37 +223,41 @@ import Testing
         ] {
             var transcript = transcripts()[0]
             transcript.unnamed = .lost
-            next.withUnsafeBytes { _ = transcript.takeFromClient($0) }
+            next.withUnsafeBytes { _ = transcript.handleClientBytes($0) }
             #expect(transcript.needsLostStatement == isNeeded)
         }
     }
 
     @Test func anImpossibleLengthEndsAllKnowledge() {
         for transcript in transcripts([UInt8(ascii: "Q"), 0, 0, 0, 3] + Self.messages("S")) {
-            #expect(transcript.flow.isConfused && !transcript.flow.isIdle)
+            #expect(transcript.flow.isCountUnreliable && !transcript.flow.isIdle)
         }
     }
 
     /// The exchange is the example of RFC 7677.
     @Test func aLoginIsRepeatedOnlyWithItsOwnPassword() throws {
         let nonce = "rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0"
-        let offer = Frame("R", [0, 0, 0, 10] + "SCRAM-SHA-256\0\0".utf8)
+        let offer = ProtocolMessage("R", [0, 0, 0, 10] + "SCRAM-SHA-256\0\0".utf8)
         var first = FirstLogin()
-        first.take(fromServer: offer)
-        first.take(fromClient: Frame("p", [UInt8]("SCRAM-SHA-256\0\0\0\0 n,,n=user,r=rOprNGfwEbeRWgbNEkqO")))
-        first.take(
-            fromServer: Frame("R", [0, 0, 0, 11] + "r=\(nonce),s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096".utf8))
+        first.handle(fromServer: offer)
+        first.handle(
+            fromClient: ProtocolMessage(
+                "p", [UInt8]("SCRAM-SHA-256\0\0\0\0 n,,n=user,r=rOprNGfwEbeRWgbNEkqO")))
+        first.handle(
+            fromServer: ProtocolMessage(
+                "R", [0, 0, 0, 11] + "r=\(nonce),s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096".utf8))
         #expect(!first.canBeRepeated)
-        first.take(
-            fromClient: Frame(
+        first.handle(
+            fromClient: ProtocolMessage(
                 "p", [UInt8]("c=biws,r=\(nonce),p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=")))
         let (stored, server) = (
             "WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=", "wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU="
         )
         func prove(_ keys: String, isStranger: Bool = false) throws(SessionObstacle) -> RepeatedLogin {
-            var login = RepeatedLogin(first, verifier: Verifier(keys), binding: [], isStranger: isStranger)
+            var login = RepeatedLogin(
+                first, verifier: SCRAMVerifier(keys), binding: [], isStranger: isStranger)
             let own = try login.answer(offer).suffix(38)
-            _ = try login.answer(Frame("R", [0, 0, 0, 11] + own + "more,s=c2FsdA==,i=1".utf8))
+            _ = try login.answer(ProtocolMessage("R", [0, 0, 0, 11] + own + "more,s=c2FsdA==,i=1".utf8))
             return login
         }
         #expect(throws: SessionObstacle.passwordChanged) { try prove("\(server):\(server)") }
@@ -252,7 +265,7 @@ import Testing
         // A server that does not know the password gets no further.
         for answer in [[0, 0, 0, 0], [0, 0, 0, 12] + "v=\(server)".utf8, [0, 0, 0, 3]] as [[UInt8]] {
             var login = try prove("\(stored):\(server)")
-            #expect(throws: SessionObstacle.loginRefused) { try login.answer(Frame("R", answer)) }
+            #expect(throws: SessionObstacle.loginRefused) { try login.answer(ProtocolMessage("R", answer)) }
         }
     }
 }

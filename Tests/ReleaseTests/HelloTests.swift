@@ -6,8 +6,8 @@ import Testing
 /// The first frame of a link, which is no JSON.
 @Suite struct HelloTests {
     /// The hello of a made-up node of `version`.
-    static func hello(of version: String) -> Hello {
-        Hello(
+    static func hello(of version: String) -> HelloFrame {
+        HelloFrame(
             LocalIdentity(
                 clusterName: "main", nodeName: "pg1", instance: "0123456789abcdef", nonce: .max - 1,
                 agentVersion: version, advertised: Endpoint(host: "10.0.0.1", port: 5501)))
@@ -22,7 +22,7 @@ import Testing
     @Test(arguments: Recording.complete)
     func itIsReadWholeAndStillSaid(_ recording: Recording) throws {
         let bytes = try payload(of: recording)
-        let heard = try Hello(payload: bytes)
+        let heard = try HelloFrame(payload: bytes)
         #expect(heard.agentVersion.hasPrefix(recording.release + "."))
         var expected = Self.hello(of: heard.agentVersion)
         expected.versions = heard.versions
@@ -31,7 +31,7 @@ import Testing
     }
 
     @Test func thisCodeSharesAProtocolWithTheNewestRelease() throws {
-        let theirs = try Hello(payload: payload(of: try #require(Recording.complete.last)))
-        #expect(theirs.versions.overlaps(Self.hello(of: Release.version).versions))
+        let theirs = try HelloFrame(payload: payload(of: try #require(Recording.complete.last)))
+        #expect(theirs.versions.overlaps(Self.hello(of: MatriarchVersion.version).versions))
     }
 }

@@ -11,14 +11,14 @@ import Testing
     @Test func thisCodeCanBeRecordedAndReadsItsRecording() throws {
         let scratch = try TemporaryDirectory("recording")
         defer { withExtendedLifetime(scratch) {} }
-        let release = Release.version.split(separator: ".").prefix(2).joined(separator: ".")
+        let release = MatriarchVersion.version.split(separator: ".").prefix(2).joined(separator: ".")
         let isForGood = ProcessInfo.processInfo.environment["RECORD_RELEASE"] == "1"
         let recording =
             isForGood ? Recording(release: release) : Recording(release: release, in: scratch.path)
         try #require(
             !SourceTree.exists(recording.path("surface.txt")), "\(release) is recorded, once for all")
 
-        let hello = HelloTests.hello(of: Release.version).payload.map { String($0, radix: 16) }
+        let hello = HelloTests.hello(of: MatriarchVersion.version).payload.map { String($0, radix: 16) }
         try SourceTree.write(hello.joined(separator: " ") + "\n", to: recording.path("hello.txt"))
         try SourceTree.write(
             try Surface.lines().map { $0 + "\n" }.joined(), to: recording.path("surface.txt"))

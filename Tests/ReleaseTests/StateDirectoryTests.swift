@@ -22,7 +22,7 @@ import Testing
         try FileManager.default.copyItem(atPath: recording.path("state"), toPath: place.file("state"))
     }
 
-    private func start() throws -> StateDirectory.Loaded {
+    private func start() throws -> StateDirectory.LoadedState {
         var directory = try StateDirectory(path: place.file("state"), runtime: place.file("run"))
         return try directory.load(member: "pg1")
     }

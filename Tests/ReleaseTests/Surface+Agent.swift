@@ -53,14 +53,14 @@ extension Surface {
             ("try again", .tryAgain), ("not permitted", .notPermitted), ("configuration", .configuration),
         ]
         return meanings.map { "exit-code matriarch \($1.rawValue): \($0)" }
-            + ["exit-code matriarchd \(Program.configurationExit): configuration"]
+            + ["exit-code matriarchd \(AgentProgram.configurationExit): configuration"]
     }
 
     static var signals: [String] {
         let names = [
             SIGHUP: "SIGHUP", SIGINT: "SIGINT", SIGTERM: "SIGTERM", SIGUSR1: "SIGUSR1", SIGUSR2: "SIGUSR2",
         ]
-        return Service.handledSignals.map { "signal \(names[$0] ?? String($0))" }
+        return AgentProcess.handledSignals.map { "signal \(names[$0] ?? String($0))" }
     }
 
     static var peerQuestions: [String] {
@@ -84,7 +84,7 @@ extension Surface {
         configuration.nodeAddress = "the-address"
         let loop = try EventLoop()
         let hooks = try Hooks(loop: loop)
-        var left: [Hooks.Occasion] =
+        var left: [Hooks.HookEvent] =
             [
                 .beforePromote, .afterPromote, .alarm(kind: "KIND", text: "TEXT"),
                 .resolved(kind: "KIND", text: "TEXT"),
@@ -99,5 +99,5 @@ extension Surface {
         return try place.read("hook.calls").split(separator: "\n").map(String.init)
     }
 
-    static func eventKinds() -> [String] { EventKind.allCases.map { "event \($0.rawValue)" } }
+    static func eventKinds() -> [String] { EventKind.allRawValues.map { "event \($0)" } }
 }

@@ -17,13 +17,14 @@ extension Surface {
                     + entry.exits.map { "exit \(name): \($0.rawValue)" }
             }
         }
-        let special = [["--version"], ["help"]] + GeneratedText.allCases.map { ["--generate", $0.rawValue] }
+        let special =
+            [["--version"], ["help"]] + GeneratedPackageFile.allCases.map { ["--generate", $0.rawValue] }
         return listed
             + special.filter { (try? ArgumentParser.parse($0)) != nil }
             .map { "command " + $0.joined(separator: " ") }
     }
 
-    private static func forms(of entry: CommandEntry) -> [String] {
+    private static func forms(of entry: CommandDefinition) -> [String] {
         let forms = [
             ("without an operand", entry.operand?.isRequired != true),
             ("with an operand", entry.operand != nil),
@@ -36,18 +37,21 @@ extension Surface {
     /// What `--json` prints. The plan or the result of a change is a `CommandAnswer` for all commands.
     static func commandAnswers() throws -> [String] {
         let types: [(String, any Codable.Type)] = [
-            ("status", StatusReport.self), ("explain", Explanation.self), ("events", LoggedEvent.self),
-            ("member list", [MemberLine].self), ("doctor", [Finding].self), ("a change", CommandAnswer.self),
+            ("status", StatusReport.self), ("explain", ClusterExplanation.self), ("events", LoggedEvent.self),
+            ("member list", [MemberListRow].self), ("doctor", [DiagnosticFinding].self),
+            ("a change", CommandAnswer.self),
         ]
-        let user = Accounts.User(username: "app", superuser: false, databases: ["app"])
-        let database = Accounts.Database(name: "app", owner: "app", bytes: 1, size: "1 B", users: ["app"])
+        let user = AccountManager.User(username: "app", superuser: false, databases: ["app"])
+        let database = AccountManager.Database(
+            name: "app", owner: "app", bytes: 1, size: "1 B", users: ["app"])
         let values: [(String, any Encodable)] = [
             ("user list", [user]), ("database list", [database]),
-            ("user create, drop", Receipt.user("app", password: "p")),
-            ("database create, drop", Receipt.database("app")),
-            ("attach", Receipt.attached(app: "app", name: "app", password: "p", url: "u")),
-            ("detach", Receipt.detached(app: "app", database: "app", owner: "o")),
-            ("secret create", Receipt.secret(file: "f", fingerprint: "0")), ("url", Receipt.url("u")),
+            ("user create, drop", CommandJSONResult.user("app", password: "p")),
+            ("database create, drop", CommandJSONResult.database("app")),
+            ("attach", CommandJSONResult.attached(app: "app", name: "app", password: "p", url: "u")),
+            ("detach", CommandJSONResult.detached(app: "app", database: "app", owner: "o")),
+            ("secret create", CommandJSONResult.secret(file: "f", fingerprint: "0")),
+            ("url", CommandJSONResult.url("u")),
             ("a failure", CommandFailure(.refused, reason: "r")),
         ]
         return try types.flatMap { source, type in

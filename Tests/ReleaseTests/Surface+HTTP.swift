@@ -14,7 +14,7 @@ extension Surface {
         let own = Metric.all.map {
             ($0.name, $0.kind, $0.labels + ($0.isOfCluster ? ["cluster", "node"] : []))
         }
-        let postgres = PostgresView.all.flatMap { view in
+        let postgres = StatisticsViewMetrics.all.flatMap { view in
             view.columns.map { ("\(view.prefix)_\($0.name)", $0.kind, view.labelNames) }
         }
         return (own + postgres).flatMap { name, kind, labels in
@@ -63,16 +63,16 @@ extension Surface {
     }
 
     /// A node about which there is something to say in every field.
-    private static func report(_ role: MemberRole) throws -> HTTPReport {
+    private static func report(_ role: MemberRole) throws -> AgentStateSnapshot {
         var status = try filled(StatusReport.self)
         status.node = status.members[0].name
         (status.members[0].version, status.members[0].tags) = ("15.18", ["zone=a"])
         if role == .replica { status.primary = nil }
-        var report = HTTPReport(status: status)
+        var report = AgentStateSnapshot(status: status)
         (report.role, report.state, report.validUntil) = (role, .started, .never)
         (report.replicationState, report.lagBytes, report.receivedLagBytes) = ("streaming", 1000, 0)
         (report.copy, report.tags, report.reason) = (.required, ["zone=a"], "a reason")
-        let explanation = try filled(Explanation.self)
+        let explanation = try filled(ClusterExplanation.self)
         report.explain = { explanation }
         report.config = {
             PatroniConfig(
@@ -84,7 +84,9 @@ extension Surface {
             [["9", "3", "100"]], [["2026-01-01 00:00:00+00", "1\t0/5000148\tno recovery target specified"]],
             [["repluser", "pg2", "10.0.0.2", "streaming", "quorum", "1"]],
         ]
-        let answers = (rows + PostgresView.all.map { _ in [] }).map { (rows: $0, took: Duration.zero) }
+        let answers = (rows + StatisticsViewMetrics.all.map { _ in [] }).map {
+            (rows: $0, took: Duration.zero)
+        }
         report.statistics = try #require(
             PostgresStatistics(answers, server: "pg1", at: .zero) as PostgresStatistics?)
         return report

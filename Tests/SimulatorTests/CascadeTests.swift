@@ -6,7 +6,7 @@ import Testing
 
 /// The tag `replicatefrom` (protocol: Relays).
 @Suite struct CascadeTests {
-    private func cascading(_ mode: Durability.Mode) -> Cluster {
+    private func cascading(_ mode: SyncQuorum.Mode) -> Cluster {
         let cluster = Cluster(3, lease: .seconds(2)) {
             ($0.synchronousMode, $0.tags["c"]) = (mode, ["replicatefrom=b"])
         }
@@ -23,8 +23,8 @@ import Testing
         #expect(reached != nil && cluster.violation == nil, "\(cluster.complaint ?? "") \(cluster.traceTail)")
     }
 
-    @Test(arguments: [Durability.Mode.off, .automatic, .quorum, .quorumStrict])
-    func theStandbyGoesToThePrimaryWhileItsSourceIsAway(_ mode: Durability.Mode) {
+    @Test(arguments: [SyncQuorum.Mode.off, .automatic, .quorum, .quorumStrict])
+    func theStandbyGoesToThePrimaryWhileItsSourceIsAway(_ mode: SyncQuorum.Mode) {
         let cluster = cascading(mode)
         #expect(cluster.document?.durability.isQuorum == (mode != .off))
         cluster.crash("b")
@@ -48,8 +48,8 @@ import Testing
         #expect(cluster.lostWrites == 0 && cluster.document?.durability.target.members.contains("c") == true)
     }
 
-    @Test(arguments: [Durability.Mode.off, .quorum])
-    func theStandbyCanBeTheTargetOfASwitchover(_ mode: Durability.Mode) {
+    @Test(arguments: [SyncQuorum.Mode.off, .quorum])
+    func theStandbyCanBeTheTargetOfASwitchover(_ mode: SyncQuorum.Mode) {
         let cluster = cascading(mode)
         cluster.switchover(to: "c", at: "a")
         #expect(cluster.run(within: .seconds(20)) { $0.primary == "c" } != nil, "\(cluster.traceTail)")

@@ -8,7 +8,7 @@ import Testing
 /// Members whose collations are not those of the indexes (docs/internals/differences.md).
 @Suite("Members that differ")
 struct DifferingMemberTests {
-    private func cluster(_ mode: Durability.Mode = .quorum) throws -> (Cluster, primary: MemberID, [MemberID])
+    private func cluster(_ mode: SyncQuorum.Mode = .quorum) throws -> (Cluster, primary: MemberID, [MemberID])
     {
         let cluster = Cluster(3) { options in
             options.synchronousMode = mode
@@ -41,8 +41,8 @@ struct DifferingMemberTests {
         #expect(cluster.violation == nil)
     }
 
-    @Test(arguments: [Durability.Mode.quorum, .off], 0..<2)
-    func theEqualStandbyIsPromotedHoweverMuchWALItMustFetch(_ mode: Durability.Mode, _ other: Int) throws {
+    @Test(arguments: [SyncQuorum.Mode.quorum, .off], 0..<2)
+    func theEqualStandbyIsPromotedHoweverMuchWALItMustFetch(_ mode: SyncQuorum.Mode, _ other: Int) throws {
         let (cluster, primary, standbys) = try cluster(mode)
         cluster.makeUnready(standbys[other], by: .otherCollations)
         // Any ordinary fault is the lesser evil.

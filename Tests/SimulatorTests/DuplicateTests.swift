@@ -104,7 +104,8 @@ import Testing
             machine.crash()
             var state = machine.agent.durable
             state.witnesses = state.witnesses.map {
-                SeenSequence(member: $0.member, instance: $0.instance, nonce: 1, reached: $0.reached + 100)
+                ObservedStateSequence(
+                    member: $0.member, instance: $0.instance, nonce: 1, reached: $0.reached + 100)
             }
             machine.agent.install(state)
             machine.boot()

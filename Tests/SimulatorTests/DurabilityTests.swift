@@ -9,7 +9,7 @@ import Testing
 @Suite("Quorum durability")
 struct DurabilityTests {
     private func cluster(
-        _ members: Int, _ mode: Durability.Mode = .quorum, _ change: (inout Options) -> Void = { _ in }
+        _ members: Int, _ mode: SyncQuorum.Mode = .quorum, _ change: (inout Options) -> Void = { _ in }
     ) -> Cluster {
         let cluster = Cluster(members) { options in
             options.synchronousMode = mode
@@ -122,7 +122,7 @@ struct DurabilityTests {
 
     @Test func anOperatorMakesWritesSurviveAndGivesThatUpAgain() throws {
         let cluster = cluster(3, .off)
-        func set(_ mode: Durability.Mode, _ lease: Int64) throws {
+        func set(_ mode: SyncQuorum.Mode, _ lease: Int64) throws {
             var change = SettingsChange()
             (change.mode, change.leaseMilliseconds) = (mode, lease)
             cluster.ask(.configure(change), of: try others(cluster).1)

@@ -13,7 +13,7 @@ struct GivingWayTests {
         let others: [MemberID]
     }
 
-    private func switchingOver(_ members: Int = 3, _ mode: Durability.Mode = .quorum) throws -> Cast {
+    private func switchingOver(_ members: Int = 3, _ mode: SyncQuorum.Mode = .quorum) throws -> Cast {
         let cluster = Cluster(members) { $0.synchronousMode = mode }
         expectWhole(cluster, within: .seconds(60))
         cluster.run(for: .seconds(10))
@@ -33,8 +33,8 @@ struct GivingWayTests {
         #expect(cluster.lostWrites == 0)
     }
 
-    @Test(arguments: [(2, Durability.Mode.quorum), (3, .off)])
-    func aFormerPrimaryThatMayBeNeededStartsAtOnce(_ members: Int, _ mode: Durability.Mode) throws {
+    @Test(arguments: [(2, SyncQuorum.Mode.quorum), (3, .off)])
+    func aFormerPrimaryThatMayBeNeededStartsAtOnce(_ members: Int, _ mode: SyncQuorum.Mode) throws {
         let cast = try switchingOver(members, mode)
         cast.cluster.run(within: .seconds(20)) {
             $0.rule(cast.old) == "defer-start" || $0.primary == cast.target

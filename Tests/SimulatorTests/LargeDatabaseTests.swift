@@ -16,7 +16,7 @@ struct LargeDatabaseTests {
 
         static let lease = Duration.seconds(5)
 
-        init(seed: UInt64, mode: Durability.Mode = .quorum) throws {
+        init(seed: UInt64, mode: SyncQuorum.Mode = .quorum) throws {
             cluster = Cluster(3, seed: seed) { ($0.synchronousMode, $0.provesReadiness) = (mode, true) }
             expectWhole(cluster, within: .seconds(60))
             cluster.run(for: .seconds(8))
@@ -61,7 +61,7 @@ struct LargeDatabaseTests {
             #expect(cluster.violation == nil && cluster.lostWrites == 0, sourceLocation: sourceLocation)
         }
 
-        func line(of member: MemberID) -> StatusReport.Line? {
+        func line(of member: MemberID) -> StatusReport.MemberStatus? {
             let machine = cluster.machine(primary)
             return machine.agent.node?.status(at: machine.now).members.first { $0.name == member.name }
         }
@@ -100,8 +100,8 @@ struct LargeDatabaseTests {
         scene.expectDowntime(atMost: Scene.lease + .seconds(3 + 2))
     }
 
-    @Test(arguments: [Durability.Mode.quorum, .off])
-    func oneThatAloneHoldsAWriteIsWaitedFor(_ mode: Durability.Mode) throws {
+    @Test(arguments: [SyncQuorum.Mode.quorum, .off])
+    func oneThatAloneHoldsAWriteIsWaitedFor(_ mode: SyncQuorum.Mode) throws {
         let scene = try Scene(seed: 1, mode: mode)
         let (holder, other) = (scene.standbys[0], scene.standbys[1])
         scene.postgres(holder).bulk?.redoTime = .seconds(60)
@@ -128,8 +128,8 @@ struct LargeDatabaseTests {
         #expect(scene.cluster.highestTerm == term && scene.postgres(standby).postmaster.life == life)
     }
 
-    @Test(arguments: [0.4, 2], [Durability.Mode.quorum, .quorumStrict])
-    func aSwitchoverDoesItsSlowWorkWhileClientsWrite(dirtying: Double, mode: Durability.Mode) throws {
+    @Test(arguments: [0.4, 2], [SyncQuorum.Mode.quorum, .quorumStrict])
+    func aSwitchoverDoesItsSlowWorkWhileClientsWrite(dirtying: Double, mode: SyncQuorum.Mode) throws {
         let scene = try Scene(seed: 1, mode: mode)
         scene.postgres(scene.primary).bulk?.checkpointTime = .seconds(90)
         scene.postgres(scene.primary).bulk?.dirtying = dirtying

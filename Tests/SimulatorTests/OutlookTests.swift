@@ -9,7 +9,7 @@ import Testing
     /// Every kind of cluster: sizes, modes, witnesses, members that never lead, standbys that are down.
     private func cluster(_ random: inout SeededRandom, seed: UInt64) -> Cluster {
         let members = [1, 2, 3, 3, 3, 4, 5].randomElement(using: &random) ?? 3
-        let modes: [Durability.Mode] = [.off, .automatic, .quorum, .quorumStrict]
+        let modes: [SyncQuorum.Mode] = [.off, .automatic, .quorum, .quorumStrict]
         let mode = modes.randomElement(using: &random) ?? .automatic
         let hasWitness = members > 2 && random.chance(0.3)
         let isElsewhere = members > 3 && !hasWitness && random.chance(0.3)
@@ -51,7 +51,8 @@ import Testing
     }
 
     private func expect(
-        _ loss: Explanation.Loss, in cluster: Cluster, from old: MemberID, _ story: String
+        _ loss: ClusterExplanation.MemberLossForecast, in cluster: Cluster, from old: MemberID,
+        _ story: String
     ) throws {
         let lostBefore = cluster.lostWrites
         // The lease, the timeouts for silent standbys and for a last primary that nobody has heard.

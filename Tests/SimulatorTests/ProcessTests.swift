@@ -94,8 +94,8 @@ struct ProcessTests {
     }
 
     // row 70
-    @Test(arguments: [Durability.Mode.off, .quorum])
-    func aPrimaryThatDoesNotComeUpAgainMakesWay(_ mode: Durability.Mode) throws {
+    @Test(arguments: [SyncQuorum.Mode.off, .quorum])
+    func aPrimaryThatDoesNotComeUpAgainMakesWay(_ mode: SyncQuorum.Mode) throws {
         let cluster = quorumCluster(mode)
         let old = try #require(cluster.primary)
         cluster.machine(old).postgres.directory?.isDamaged = true
@@ -142,7 +142,7 @@ struct ProcessTests {
 }
 
 /// A whole cluster of three in which acknowledged writes count on standbys.
-func quorumCluster(_ mode: Durability.Mode = .quorum, _ change: (inout Options) -> Void = { _ in }) -> Cluster
+func quorumCluster(_ mode: SyncQuorum.Mode = .quorum, _ change: (inout Options) -> Void = { _ in }) -> Cluster
 {
     let cluster = Cluster(3) { options in
         options.synchronousMode = mode

@@ -8,7 +8,7 @@ import Testing
 /// Members whose proofs fail (protocol: Readiness).
 @Suite("Readiness")
 struct ReadinessTests {
-    private func cluster(_ mode: Durability.Mode = .quorum) throws -> (Cluster, primary: MemberID, [MemberID])
+    private func cluster(_ mode: SyncQuorum.Mode = .quorum) throws -> (Cluster, primary: MemberID, [MemberID])
     {
         let cluster = Cluster(3) { options in
             options.synchronousMode = mode
@@ -20,8 +20,8 @@ struct ReadinessTests {
         return (cluster, primary, cluster.document?.members.map(\.id).filter { $0 != primary } ?? [])
     }
 
-    @Test(arguments: [Durability.Mode.quorum, .off], 0..<2)
-    func theReadyStandbyIsPromotedThoughTheOtherHasMoreWAL(_ mode: Durability.Mode, _ unready: Int) throws {
+    @Test(arguments: [SyncQuorum.Mode.quorum, .off], 0..<2)
+    func theReadyStandbyIsPromotedThoughTheOtherHasMoreWAL(_ mode: SyncQuorum.Mode, _ unready: Int) throws {
         let (cluster, primary, standbys) = try cluster(mode)
         let sound = standbys[1 - unready]
         cluster.makeUnready(standbys[unready], by: .brokenSettings)

@@ -25,7 +25,7 @@ import Testing
 
     enum Loss: CaseIterable { case primary, agentOfPrimary, target, link }
 
-    private func whole(_ members: Int = 6, elsewhere: Int = 3, _ mode: Durability.Mode = .quorum) -> Cluster {
+    private func whole(_ members: Int = 6, elsewhere: Int = 3, _ mode: SyncQuorum.Mode = .quorum) -> Cluster {
         let cluster = Cluster(members, lease: .seconds(2)) { options in
             (options.elsewhere, options.synchronousMode) = (elsewhere, mode)
         }
@@ -48,8 +48,8 @@ import Testing
             && places.allSatisfy { document.member($0)?.region == region }
     }
 
-    @Test(arguments: [Durability.Mode.off, .quorum, .quorumStrict])
-    func theWholeLeadershipMovesThereAndBack(_ mode: Durability.Mode) throws {
+    @Test(arguments: [SyncQuorum.Mode.off, .quorum, .quorumStrict])
+    func theWholeLeadershipMovesThereAndBack(_ mode: SyncQuorum.Mode) throws {
         let cluster = whole(6, elsewhere: 3, mode)
         for region in ["north", "home", "north"] {
             cluster.forgetGaps()

@@ -21,7 +21,7 @@ import Testing
         "\(cluster.violation?.description ?? cluster.complaint ?? "") \(cluster.traceTail)"
     }
 
-    private func relayed(_ mode: Durability.Mode = .quorum) throws -> (Cluster, MemberID) {
+    private func relayed(_ mode: SyncQuorum.Mode = .quorum) throws -> (Cluster, MemberID) {
         let cluster = Cluster(6, lease: .seconds(2)) { ($0.elsewhere, $0.synchronousMode) = (3, mode) }
         let isReady = cluster.run(within: .seconds(90)) { $0.isWhole && relay(in: $0) != nil }
         #expect(isReady != nil, tale(of: cluster))
@@ -101,8 +101,8 @@ import Testing
 
     /// The successor of a primary that was lost on the way goes on with the move, though the far region
     /// has yet to connect to it.
-    @Test(arguments: [Durability.Mode.off, .quorum])
-    func theNextPrimaryGoesOnWithTheMove(_ mode: Durability.Mode) throws {
+    @Test(arguments: [SyncQuorum.Mode.off, .quorum])
+    func theNextPrimaryGoesOnWithTheMove(_ mode: SyncQuorum.Mode) throws {
         let (cluster, _) = try relayed(mode)
         let old = try #require(cluster.primary)
         cluster.moveLeadership(to: "north", at: old)

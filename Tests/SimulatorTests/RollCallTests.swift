@@ -9,7 +9,7 @@ import Testing
     private static let lease = Duration.seconds(10)
     private static let all: [MemberID] = ["a", "b", "c"]
 
-    private func cluster(_ mode: Durability.Mode = .quorum, seed: UInt64 = 1) -> Cluster {
+    private func cluster(_ mode: SyncQuorum.Mode = .quorum, seed: UInt64 = 1) -> Cluster {
         let cluster = Cluster(3, lease: Self.lease, seed: seed) { $0.synchronousMode = mode }
         expectWhole(cluster, within: .seconds(120))
         cluster.run(for: Self.lease * 2)
@@ -58,8 +58,8 @@ import Testing
 
     /// The copy says truly that nothing runs on it. The original can commit only where commits wait for no
     /// standby, or where a standby has not booted.
-    @Test(arguments: [Durability.Mode.quorum, .off], [1, 2])
-    func aCopyOfARunningPrimaryMakesNoSecondWriter(_ mode: Durability.Mode, booting count: Int) throws {
+    @Test(arguments: [SyncQuorum.Mode.quorum, .off], [1, 2])
+    func aCopyOfARunningPrimaryMakesNoSecondWriter(_ mode: SyncQuorum.Mode, booting count: Int) throws {
         let cluster = cluster(mode)
         let old = try #require(cluster.primary)
         cluster.replaceByCopy(old)

@@ -64,9 +64,11 @@ import Testing
 
     @Test(
         .tags(.sweep),
-        arguments: [SessionMove.Phase.counting, .surveying, .holding, .excusing, .draining, .sealing, .done],
+        arguments: [
+            ClientSessionHandover.Phase.counting, .surveying, .holding, .excusing, .draining, .sealing, .done,
+        ],
         [false, true])
-    func anyProcessMayBeLostInEachPhase(_ phase: SessionMove.Phase, isRestart: Bool) throws {
+    func anyProcessMayBeLostInEachPhase(_ phase: ClientSessionHandover.Phase, isRestart: Bool) throws {
         for loss in ["agent", "postmaster", "guard", "machine", "other agent", "other machine", "proxy"] {
             let (cluster, primary, proxy) = try whole(idle: 100)
             let other: MemberID = primary == "a" ? "b" : "a"
@@ -97,7 +99,7 @@ import Testing
 extension Cluster {
     fileprivate var proxies: [ProxyModel] { world.machines.map(\.proxy) }
 
-    fileprivate func phase(of member: MemberID) -> SessionMove.Phase? {
+    fileprivate func phase(of member: MemberID) -> ClientSessionHandover.Phase? {
         world.machine(member)?.agent.node?.sessionMove?.phase
     }
 }

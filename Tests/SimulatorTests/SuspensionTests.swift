@@ -14,7 +14,7 @@ import Testing
         let primary: Machine
         let standbys: [Machine]
         private let postmaster: Int
-        private let durability: Durability?
+        private let durability: SyncQuorum?
 
         init(
             _ members: Int = 3, lease: Int = 5, seed: UInt64 = 1, _ change: (inout Options) -> Void = { _ in }

@@ -22,7 +22,7 @@ import Testing
         }
     }
 
-    private func whole(_ members: Int, _ mode: Durability.Mode = .off) -> Cluster {
+    private func whole(_ members: Int, _ mode: SyncQuorum.Mode = .off) -> Cluster {
         let cluster = Cluster(members, lease: .seconds(2)) { $0.synchronousMode = mode }
         #expect(cluster.run(within: .seconds(60)) { $0.isWhole } != nil, "\(cluster.complaint ?? "")")
         cluster.run(for: .seconds(3))
@@ -113,8 +113,8 @@ import Testing
     }
 
     /// A planned stop leaves the other with the role and the only vote, so it writes on alone.
-    @Test(arguments: [Durability.Mode.off, .quorum])
-    func ofTwoTheOtherTakesOverFromAPrimaryThatIsStopped(_ mode: Durability.Mode) throws {
+    @Test(arguments: [SyncQuorum.Mode.off, .quorum])
+    func ofTwoTheOtherTakesOverFromAPrimaryThatIsStopped(_ mode: SyncQuorum.Mode) throws {
         let cluster = whole(2, mode)
         let isCounted = cluster.run(within: .seconds(20)) {
             mode == .off || $0.document?.durability.current.members.count == 2

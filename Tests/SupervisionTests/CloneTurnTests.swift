@@ -29,7 +29,7 @@ import Testing
                 streaming: false, frozenTerm: 0,
                 agentVersion: "1")
             report.copying = copying.contains(member)
-            node.peers.heard(HeardReport(member: member, report: report, at: node.now))
+            node.peers.heard(ReceivedMemberReport(member: member, report: report, at: node.now))
         }
     }
 
@@ -83,7 +83,7 @@ import Testing
         ] as [([MemberID], Bool)])
     func whoLostItsLogWaitsForNobodyFarAway(_ copiers: [MemberID], _ isNext: Bool) {
         var node = primary(with: [], far: ["d"])
-        var beacon = Beacon(term: node.term, sequence: 1)
+        var beacon = PrimaryAnnouncement(term: node.term, sequence: 1)
         beacon.copiers = copiers
         _ = node.peers.heard(beacon, at: node.now)
         #expect(node.isNextToClone == isNext)

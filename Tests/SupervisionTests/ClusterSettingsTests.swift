@@ -9,7 +9,7 @@ import Testing
         var report = MemberReport(
             dataState: .valid, state: .started, role: .replica, streaming: true, frozenTerm: 0,
             agentVersion: "1")
-        report.position = Position(timeline: 1, lsn: LSN(700))
+        report.position = WALPosition(timeline: 1, lsn: LSN(700))
         return report
     }
 
@@ -21,7 +21,7 @@ import Testing
         var document = Founders.document((["a", "b", "c"] as [MemberID]).map(Founders.member))
         document.systemIdentifier = 7
         document.maximumTimeline = 1
-        document.append(Lineage(epoch: 4, timeline: 1, parent: nil, member: "a", status: .open))
+        document.append(TimelineRecord(epoch: 4, timeline: 1, parent: nil, member: "a", status: .open))
         document.primary = PrimaryRecord(member: "a", epoch: 4, timeline: 1)
         change(&document)
         let stage = Stage()
@@ -33,7 +33,7 @@ import Testing
 
     private func open(_ stage: Stage) {
         stage.postgres = PostgresReport(state: .primary, takenAt: stage.now)
-        stage.postgres.position = Position(timeline: 1, lsn: LSN(700))
+        stage.postgres.position = WALPosition(timeline: 1, lsn: LSN(700))
         stage.postgres.systemIdentifier = 7
         stage.postgres.standbys = ["matriarch:b:1", "matriarch:c:1"].map {
             StandbyProgress(
@@ -111,11 +111,11 @@ import Testing
         #expect(node.desiredDurability?.members == copies)
     }
 
-    @Test(arguments: [Durability.Mode.off, .automatic, .quorum, .quorumStrict])
-    func anOldReleaseIsNotPromotedWhereCommitsMustWait(_ mode: Durability.Mode) throws {
+    @Test(arguments: [SyncQuorum.Mode.off, .automatic, .quorum, .quorumStrict])
+    func anOldReleaseIsNotPromotedWhereCommitsMustWait(_ mode: SyncQuorum.Mode) throws {
         let stage = cluster {
             $0.durability.mode = mode
-            $0.durability.current = Durability.SyncSet(["a", "b", "c"])
+            $0.durability.current = SyncQuorum.SyncSet(["a", "b", "c"])
         }
         #expect(stage.node?.unpromotable == nil)
         var settings = try #require(stage.node?.settings)

@@ -7,21 +7,22 @@ import Testing
 @Suite struct DocumentTests {
     private func lsn(_ bytes: UInt64) -> LSN { LSN(bytes) }
 
-    private func position(_ timeline: Timeline, _ bytes: UInt64) -> Position {
-        Position(timeline: timeline, lsn: lsn(bytes))
+    private func position(_ timeline: Timeline, _ bytes: UInt64) -> WALPosition {
+        WALPosition(timeline: timeline, lsn: lsn(bytes))
     }
 
     /// Timelines 1 → 2 → 5 are the history (left at 100 and 200); 3 left 2 at 150 and is burnt; 4 left 1 at
     /// 50 and was open once.
-    private func history(_ newest: Lineage.Status = .open) -> ClusterDocument {
+    private func history(_ newest: TimelineRecord.Status = .open) -> ClusterDocument {
         var document = Founders.document(["a", "b", "c"].map { Founders.member(MemberID($0)) })
         document.systemIdentifier = 7
         document.lineages = [
-            Lineage(epoch: 1, timeline: 1, parent: nil, member: "a", status: .open),
-            Lineage(epoch: 2, timeline: 2, parent: 1, switchLSN: lsn(100), member: "b", status: .open),
-            Lineage(epoch: 3, timeline: 3, parent: 2, switchLSN: lsn(150), member: "c", status: .burnt),
-            Lineage(epoch: 4, timeline: 4, parent: 1, switchLSN: lsn(50), member: "c", status: .open),
-            Lineage(
+            TimelineRecord(epoch: 1, timeline: 1, parent: nil, member: "a", status: .open),
+            TimelineRecord(epoch: 2, timeline: 2, parent: 1, switchLSN: lsn(100), member: "b", status: .open),
+            TimelineRecord(
+                epoch: 3, timeline: 3, parent: 2, switchLSN: lsn(150), member: "c", status: .burnt),
+            TimelineRecord(epoch: 4, timeline: 4, parent: 1, switchLSN: lsn(50), member: "c", status: .open),
+            TimelineRecord(
                 epoch: 5, timeline: 5, parent: 2, switchLSN: newest == .open ? lsn(200) : nil, member: "a",
                 startLSN: lsn(200), status: newest),
         ]
@@ -52,24 +53,24 @@ import Testing
     }
 
     @Test(arguments: [
-        (5, 900, Standing.current), (5, 0, .current), (2, 200, .ancestor), (2, 201, .diverged),
+        (5, 900, HistoryRelation.current), (5, 0, .current), (2, 200, .ancestor), (2, 201, .diverged),
         (2, 0, .ancestor),
         (1, 100, .ancestor), (1, 101, .diverged), (3, 150, .diverged), (3, 100, .diverged),
         (4, 40, .diverged),
         (6, 10, .unknown),
     ])
-    func standingTowardsAnOpenLineage(_ timeline: Timeline, _ bytes: UInt64, _ standing: Standing) {
-        #expect(history().standing(of: position(timeline, bytes)) == standing)
+    func standingTowardsAnOpenLineage(_ timeline: Timeline, _ bytes: UInt64, _ standing: HistoryRelation) {
+        #expect(history().historyRelation(of: position(timeline, bytes)) == standing)
     }
 
     /// While the newest is only reserved, its parent's chain is the history, and nothing ends it.
     @Test(arguments: [
-        (5, 200, Standing.diverged), (2, 200, .current), (2, 900, .current), (1, 100, .ancestor),
+        (5, 200, HistoryRelation.diverged), (2, 200, .current), (2, 900, .current), (1, 100, .ancestor),
         (1, 101, .diverged), (3, 100, .diverged),
     ])
-    func standingTowardsAReservedLineage(_ timeline: Timeline, _ bytes: UInt64, _ standing: Standing) {
-        for status in [Lineage.Status.reserved, .burnt] {
-            #expect(history(status).standing(of: position(timeline, bytes)) == standing)
+    func standingTowardsAReservedLineage(_ timeline: Timeline, _ bytes: UInt64, _ standing: HistoryRelation) {
+        for status in [TimelineRecord.Status.reserved, .burnt] {
+            #expect(history(status).historyRelation(of: position(timeline, bytes)) == standing)
         }
     }
 
@@ -77,11 +78,11 @@ import Testing
     /// position is part of it when its own list is a beginning of it.
     @Test func standingIsWhetherAllBytesArePartOfTheHistory() {
         let document = history()
-        func bytes(_ position: Position) -> [Timeline] {
+        func bytes(_ position: WALPosition) -> [Timeline] {
             guard let lineage = document.lineage(position.timeline) else { return [] }
             var earlier: [Timeline] = []
             if let parent = lineage.parent, let left = lineage.switchLSN {
-                earlier = bytes(Position(timeline: parent, lsn: left))
+                earlier = bytes(WALPosition(timeline: parent, lsn: left))
             }
             let own = max(0, Int(position.lsn.bytes) - earlier.count)
             return earlier + Array(repeating: position.timeline, count: own)
@@ -89,7 +90,7 @@ import Testing
         let whole = bytes(position(5, 400))
         for timeline in Timeline(1)...5 {
             for end in stride(from: UInt64(0), through: 300, by: 10) {
-                let standing = document.standing(of: position(timeline, end))
+                let standing = document.historyRelation(of: position(timeline, end))
                 let left = document.lineage(timeline)?.switchLSN?.bytes ?? 0
                 // Of a timeline that was left out, what comes before it branched off is not told apart.
                 guard end > left || timeline == 5 else { continue }
@@ -125,9 +126,9 @@ import Testing
         #expect(second.promotionPlan(to: 7) == PromotionPlan(timeline: 7, skip: [6]))
         #expect(first.promotionPlan(to: 6) == PromotionPlan(timeline: 6, skip: []))
         let opened = second.opening(7, at: lsn(310))
-        #expect(opened.hasOpenPrimary && opened.standing(of: position(5, 310)) == .ancestor)
-        #expect(opened.standing(of: position(5, 311)) == .diverged)
-        #expect(opened.standing(of: position(6, 305)) == .diverged)
+        #expect(opened.hasOpenPrimary && opened.historyRelation(of: position(5, 310)) == .ancestor)
+        #expect(opened.historyRelation(of: position(5, 311)) == .diverged)
+        #expect(opened.historyRelation(of: position(6, 305)) == .diverged)
     }
 
     /// A night of failing promotions must not push the history out of the document.
@@ -137,10 +138,10 @@ import Testing
             document = document.reserving(for: "b", term: term, from: position(5, 300))
         }
         #expect(document.lineages.count <= 128)
-        #expect(document.standing(of: position(5, 300)) == .current)
-        #expect(document.standing(of: position(2, 200)) == .ancestor)
+        #expect(document.historyRelation(of: position(5, 300)) == .current)
+        #expect(document.historyRelation(of: position(2, 200)) == .ancestor)
         let opened = document.opening(document.maximumTimeline, at: lsn(300))
-        #expect(opened.hasOpenPrimary && opened.standing(of: position(1, 100)) == .ancestor)
+        #expect(opened.hasOpenPrimary && opened.historyRelation(of: position(1, 100)) == .ancestor)
         #expect(document.promotionPlan(to: document.maximumTimeline).skip.count == 394)
     }
 
@@ -153,19 +154,19 @@ import Testing
         }
         #expect(document.lineages.count <= 128 && document.activeLineages.count >= 64)
         let newest = document.maximumTimeline
-        #expect(document.standing(of: position(newest - 60, 0)) == .ancestor)
-        #expect(document.standing(of: position(2, 200)) == .unknown)
+        #expect(document.historyRelation(of: position(newest - 60, 0)) == .ancestor)
+        #expect(document.historyRelation(of: position(2, 200)) == .unknown)
     }
 
     @Test func aPrimaryThatIsAloneStillKnowsThatNoCommitMayBeLost() {
         var document = history()
         var hard = HardState<ClusterDocument>()
-        func view() -> DocumentView {
+        func view() -> DocumentCache {
             hard.committed = Entry(version: Version(term: 5, index: 1), document: document)
-            return DocumentView(hard, for: "a", "a#1")
+            return DocumentCache(hard, for: "a", "a#1")
         }
         #expect(view().asPrimary?.isQuorum == false)
-        document.durability = Durability(mode: .quorum, current: Durability.SyncSet(["a"]))
+        document.durability = SyncQuorum(mode: .quorum, current: SyncQuorum.SyncSet(["a"]))
         #expect(view().asPrimary?.synchronousStandbys == ManagedConfiguration.SynchronousStandbys.none)
         #expect(view().asPrimary?.isQuorum == true)
     }
@@ -178,9 +179,9 @@ import Testing
         let (c, d) = (["matriarch:c:1", "matriarch-join:c"], ["matriarch:d:1", "matriarch-join:d"])
         #expect(document.standbysLeftBehind(successor: "b") == d)
         #expect(document.standbysLeftBehind(successor: "d") == [])
-        document.durability = Durability(mode: .quorum, current: Durability.SyncSet(["a", "b"]))
+        document.durability = SyncQuorum(mode: .quorum, current: SyncQuorum.SyncSet(["a", "b"]))
         #expect(document.standbysLeftBehind(successor: nil) == c + d)
-        document.durability.next = Durability.SyncSet(["a", "c", "d"])
+        document.durability.next = SyncQuorum.SyncSet(["a", "c", "d"])
         #expect(document.standbysLeftBehind(successor: nil) == [])
     }
 

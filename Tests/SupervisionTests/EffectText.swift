@@ -31,7 +31,7 @@ enum EffectText {
         }
     }
 
-    static func text(_ destination: Destination) -> String {
+    static func text(_ destination: MessageDestination) -> String {
         switch destination {
         case .member(let member): member.name
         case .channel(let channel): "channel \(channel)"
@@ -39,7 +39,7 @@ enum EffectText {
         }
     }
 
-    static func line(_ envelope: Envelope) -> String? {
+    static func line(_ envelope: PeerMessage) -> String? {
         switch envelope.body {
         case .consensus(.timeoutNow(let request)):
             "campaign now, term \(request.term)" + (envelope.beacon?.final.map { ", final \($0)" } ?? "")
@@ -86,7 +86,7 @@ enum EffectText {
             + (answer.without.map { $0.isEmpty ? "" : " without \(names($0))" } ?? "")
     }
 
-    static func text(_ order: PostgresOrder) -> String {
+    static func text(_ order: PostgresOperation) -> String {
         switch order {
         case .initialize(let attempt, _): "initialize for attempt \(attempt)"
         case .startStandby, .startPrimary: order.name
@@ -128,7 +128,7 @@ enum EffectText {
         }
     }
 
-    private static func text(_ care: SlotCare) -> String {
+    private static func text(_ care: SlotMaintenancePlan) -> String {
         let physical = care.physical.map { EffectText.text($0) }
         let moves = care.advance.map { "\($0.slot) to \($0.to)" } + care.drop.map { "drop \($0)" }
         let marks = care.marks.map { "\($0.slot) \($0.provenIn.map { "proven in \($0)" } ?? "unproven")" }
@@ -136,7 +136,7 @@ enum EffectText {
             + (care.renewsFeedback ? ", renew the feedback" : "") + text(care.archiveHold)
     }
 
-    private static func text(_ hold: ArchiveHold?) -> String {
+    private static func text(_ hold: ArchiveWALRetention?) -> String {
         guard case .keep(let from) = hold else { return "" }
         return ", hold WAL" + (from.map { " from \($0)" } ?? "")
     }
@@ -150,11 +150,11 @@ enum EffectText {
         }
     }
 
-    private static func text(_ rule: Durability.SyncSet) -> String {
+    private static func text(_ rule: SyncQuorum.SyncSet) -> String {
         "\(rule.acknowledgements) of \(names(rule.members))"
     }
 
-    private static func text(_ goal: SlotGoal) -> String {
+    private static func text(_ goal: PhysicalSlotTarget) -> String {
         let place = goal.reached.map { "to \($0)" } ?? "stays"
         return "\(goal.slot.dropFirst(10).prefix(1)) \(place)"
     }
@@ -213,7 +213,7 @@ enum EffectText {
 
     static func names(_ members: [MemberID]) -> String { members.map(\.name).joined(separator: ",") }
 
-    static func text(_ record: DataRecord) -> String {
+    static func text(_ record: LocalDataRecord) -> String {
         let intent =
             switch record.intent {
             case .standby: "standby"

@@ -11,12 +11,12 @@ import Testing
         stage.begin(as: "a", with: Founders.document(members.map(Founders.member)), armed: 1)
         var node = try #require(stage.node)
         var round = ReadinessReport(takenAt: stage.now + .milliseconds(1))
-        round.failedSources = [FailedSource("b", error: "no answer in time")]
+        round.failedSources = [FailedReplicationSource("b", error: "no answer in time")]
         round.workingSources = ["c"]
         node.readiness.reported(round)
         let report = MemberReport(
             dataState: .valid, state: state, role: role, streaming: false, frozenTerm: 0, agentVersion: "1")
-        node.peers.heard(HeardReport(member: "b", report: report, at: stage.now))
+        node.peers.heard(ReceivedMemberReport(member: "b", report: report, at: stage.now))
         return node
     }
 

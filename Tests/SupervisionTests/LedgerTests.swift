@@ -6,7 +6,7 @@ import Testing
 /// What waits for the disk, and what waits for its time.
 @Suite struct LedgerTests {
     private func message(_ number: UInt64) -> NodeEffect {
-        .send(Envelope(cluster: nil, body: .freeze(term: number)), to: .everyone)
+        .send(PeerMessage(cluster: nil, body: .freeze(term: number)), to: .everyone)
     }
 
     /// Whatever the order of writes, messages and receipts: nothing leaves before its token, everything after
@@ -14,7 +14,7 @@ import Testing
     @Test(arguments: UInt64(1)...200)
     func nothingSealedLeavesBeforeItsToken(_ seed: UInt64) {
         var random = Dice(seed)
-        var ledger = Ledger()
+        var ledger = PendingStateWrites()
         var held: [(number: UInt64, token: NodeToken)] = []
         var settled: NodeToken = 0
         var number: UInt64 = 0
@@ -39,7 +39,7 @@ import Testing
     }
 
     @Test func theDataRecordIsDurableOnlyWithItsOwnWrite() {
-        var ledger = Ledger()
+        var ledger = PendingStateWrites()
         let first = ledger.issue(raft: 1, data: true)
         let second = ledger.issue(raft: 2, data: false)
         #expect(!ledger.isDataDurable)
@@ -51,7 +51,7 @@ import Testing
 
     /// One receipt for several writes frees the elector's newest token only, as it covers those before.
     @Test func aLaterReceiptCoversEarlierWrites() {
-        var ledger = Ledger()
+        var ledger = PendingStateWrites()
         for token in UInt64(1)...3 { _ = ledger.issue(raft: token, data: false) }
         #expect(ledger.settle(3).raft == 3)
         #expect(ledger.settle(3).raft == nil)
@@ -65,9 +65,9 @@ import Testing
         var node = try #require(stage.node)
         node.persist()
         #expect(node.durable.sequence > 0)
-        let verdict = Envelope(
-            cluster: nil, body: .rolledBack(RollbackVerdict(nonce: 5, reached: 100, isLed: false)))
-        node.receive(verdict, from: stage.sender("b"), at: LinkOrigin(), on: nil)
+        let verdict = PeerMessage(
+            cluster: nil, body: .rolledBack(RollbackNotice(nonce: 5, reached: 100, isLed: false)))
+        node.receive(verdict, from: stage.sender("b"), at: SenderConnectionInfo(), on: nil)
         let written = node.effects.compactMap { effect -> UInt64? in
             if case .persist(let state, _) = effect { state.sequence } else { nil }
         }
@@ -78,7 +78,7 @@ import Testing
 @Suite struct FailuresTests {
     private let start = Instant(nanoseconds: 1_000_000_000)
 
-    private func run(_ order: PostgresOrder, error: String?, in jobs: inout Jobs) throws {
+    private func run(_ order: PostgresOperation, error: String?, in jobs: inout PostgresJobs) throws {
         _ = jobs.start(order, at: start)
         let id = try #require((jobs.foreground ?? jobs.checkpoint)?.id)
         let finished = jobs.finished(id, error: error, at: start)
@@ -86,7 +86,7 @@ import Testing
     }
 
     @Test func eachFailureInARowDoublesTheWaitUpToSixteenSeconds() throws {
-        var jobs = Jobs()
+        var jobs = PostgresJobs()
         for wait in [500, 1000, 2000, 4000, 8000, 16000, 16000, 16000] {
             try run(.freeze, error: "hangs", in: &jobs)
             #expect(jobs.failure(of: .freeze)?.retryAt == start + .milliseconds(wait))
@@ -96,7 +96,7 @@ import Testing
     }
 
     @Test func orderKindsThatFailInTurnDoNotEndEachOthersWait() throws {
-        var jobs = Jobs()
+        var jobs = PostgresJobs()
         for round in 1...4 {
             try run(.freeze, error: "hangs", in: &jobs)
             try run(.checkpoint(), error: "refused", in: &jobs)

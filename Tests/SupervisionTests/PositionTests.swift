@@ -31,7 +31,7 @@ import Testing
     @Test func aBrokenPositionFromAPeerNamesWhatIsWrong() throws {
         let text = #"{"timeline":2,"lsn":"0-500"}"#
         let error = #expect(throws: DecodingError.self) {
-            try JSONDecoder().decode(Position.self, from: Data(text.utf8))
+            try JSONDecoder().decode(WALPosition.self, from: Data(text.utf8))
         }
         #expect(String(describing: try #require(error)).contains("0-500 is not a WAL position"))
     }
@@ -42,7 +42,8 @@ import Testing
         document.systemIdentifier = .max
         document.founding = BootstrapAttempt(attempt: 3, member: "a")
         document.switchover = SwitchoverIntent(target: "b", from: "a", term: 9, reason: "stop")
-        document = document.reserving(for: "b", term: 9, from: Position(timeline: 1, lsn: LSN(0x5_0000_0148)))
+        document = document.reserving(
+            for: "b", term: 9, from: WALPosition(timeline: 1, lsn: LSN(0x5_0000_0148)))
         document.voters = Voters(["a"], next: ["a", "b"])
         var state = DurableState(instance: "a#1", member: "a")
         state.hard.term = .max
@@ -52,7 +53,8 @@ import Testing
         state.grant = BootstrapProposal(document: document, proposer: "b")
         state.sequence = .max
         for intent in [
-            Intent.standby, .founding(attempt: 3), .promoting(epoch: 9, timeline: 4), .primary(epoch: 9),
+            PostgresRoleIntent.standby, .founding(attempt: 3), .promoting(epoch: 9, timeline: 4),
+            .primary(epoch: 9),
         ] {
             state.data.intent = intent
             for dataState in [DataState.none, .cloning, .rewinding, .joining, .valid] {
@@ -90,7 +92,7 @@ import Testing
             member.incarnation = 1_000_000
             return member
         }
-        let names = members.flatMap { [$0.synchronousName, $0.joiningName] }
+        let names = members.flatMap { [$0.synchronousName, $0.joiningApplicationName] }
         #expect(Set(names).count == names.count)
         #expect(names.allSatisfy { $0.utf8.count <= 63 })
     }
@@ -100,7 +102,7 @@ import Testing
         var member = Founders.member("b")
         let first = member.synchronousName
         member.incarnation = 2
-        #expect(member.synchronousName != first && member.joiningName != first)
-        #expect(!member.joiningName.hasPrefix("matriarch:"))
+        #expect(member.synchronousName != first && member.joiningApplicationName != first)
+        #expect(!member.joiningApplicationName.hasPrefix("matriarch:"))
     }
 }

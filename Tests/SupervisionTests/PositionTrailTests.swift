@@ -7,7 +7,7 @@ import Testing
     private func at(_ seconds: Int64) -> Instant { Instant(nanoseconds: seconds * 1_000_000_000) }
 
     @Test func whoLacksSomethingIsBehindSinceItWasThere() {
-        var trail = PositionTrail()
+        var trail = PrimaryLSNHistory()
         for second in 1...100 as ClosedRange<Int64> { trail.note(LSN(UInt64(second) * 10), at: at(second)) }
         #expect(trail.lag(of: LSN(1000), at: at(200)) == 0)
         #expect(trail.lag(of: LSN(995), at: at(101)) == 1)
@@ -21,7 +21,7 @@ import Testing
     }
 
     @Test func itStaysShort() {
-        var trail = PositionTrail()
+        var trail = PrimaryLSNHistory()
         for second in 1...5000 as ClosedRange<Int64> { trail.note(LSN(UInt64(second)), at: at(second)) }
         #expect(trail.lag(of: LSN(4900), at: at(5000)) == 99)
         #expect(trail.lag(of: LSN(100), at: at(5000)) == nil)

@@ -23,9 +23,9 @@ import Testing
         let stage = Stage()
         stage.begin(as: me, with: document, armed: 1)
         var node = try #require(stage.node)
-        node.peers.primaryReached(Position(timeline: 1, lsn: LSN(1000)), at: stage.now)
+        node.peers.primaryReached(WALPosition(timeline: 1, lsn: LSN(1000)), at: stage.now)
         for (member, report) in reports {
-            node.peers.heard(HeardReport(member: member, report: report, at: stage.now))
+            node.peers.heard(ReceivedMemberReport(member: member, report: report, at: stage.now))
         }
         return node
     }
@@ -66,12 +66,12 @@ import Testing
     @Test(arguments: [(UInt64(950), "b"), (951, "c")])
     func nobodyReadsOnABranchThatWasGivenUp(_ end: UInt64, _ expected: String) throws {
         let chosen = try choice(at: "a") { reports, document in
-            var second = Lineage(epoch: 2, timeline: 2, parent: 1, member: "a", status: .open)
+            var second = TimelineRecord(epoch: 2, timeline: 2, parent: 1, member: "a", status: .open)
             second.switchLSN = LSN(950)
-            document.append(Lineage(epoch: 1, timeline: 1, parent: nil, member: "b", status: .open))
+            document.append(TimelineRecord(epoch: 1, timeline: 1, parent: nil, member: "b", status: .open))
             document.append(second)
             document.primary = PrimaryRecord(member: "a", epoch: 2, timeline: 2)
-            reports["b"]?.position = Position(timeline: 1, lsn: LSN(end))
+            reports["b"]?.position = WALPosition(timeline: 1, lsn: LSN(end))
         }
         #expect(chosen?.name == expected)
     }
@@ -80,11 +80,11 @@ import Testing
     @Test func cancelsGoToTheOtherStandbysThatAreHeard() throws {
         let node = try node(at: "a") { reports, document in
             reports["c"] = nil
-            document.append(Lineage(epoch: 1, timeline: 1, parent: nil, member: "a", status: .open))
+            document.append(TimelineRecord(epoch: 1, timeline: 1, parent: nil, member: "a", status: .open))
             document.primary = PrimaryRecord(member: "a", epoch: 1, timeline: 1)
         }
         let nearest = node.standbyForReads(within: 100)
         #expect(nearest?.id == "b")
-        #expect(node.heardStandbys(besides: nearest).map(\.id) == ["d"])
+        #expect(node.reachableStandbys(besides: nearest).map(\.id) == ["d"])
     }
 }

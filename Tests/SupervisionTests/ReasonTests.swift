@@ -11,7 +11,7 @@ import Testing
             agentVersion: "1")
         (report.unfit, report.unfitCode) = (unfit, code)
         var peers = PeerTable(now: .zero)
-        peers.heard(HeardReport(member: "b", report: report, at: .zero))
+        peers.heard(ReceivedMemberReport(member: "b", report: report, at: .zero))
         return peers.report(of: "b")?.report.unfitCode
     }
 

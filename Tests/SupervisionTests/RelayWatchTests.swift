@@ -8,7 +8,7 @@ import Testing
     private let start = Instant(nanoseconds: 1_000_000_000_000)
 
     @Test func aRegionIsBarredForAnHour() {
-        var watch = RelayWatch()
+        var watch = RelayMonitor()
         let starving: [(member: MemberID, region: String)] = [("d", "north")]
         watch.look(atStarving: starving, now: start)
         watch.look(atStarving: starving, now: start + .seconds(29))

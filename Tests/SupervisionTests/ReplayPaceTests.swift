@@ -4,7 +4,7 @@ import Testing
 @testable import Supervision
 
 @Suite struct ReplayPaceTests {
-    private var pace = ReplayPace()
+    private var pace = ReplayRateEstimator()
     private var now = Instant.zero
 
     /// A report a second after the last, in megabytes.
@@ -13,7 +13,7 @@ import Testing
         var report = PostgresReport(state: .standby, takenAt: now)
         (report.gate, report.streaming) = (.open, true)
         (report.replayed, report.position) = (
-            LSN(replayed << 20), Position(timeline: 1, lsn: LSN(held << 20))
+            LSN(replayed << 20), WALPosition(timeline: 1, lsn: LSN(held << 20))
         )
         pace.observe(report, limit: limit)
     }

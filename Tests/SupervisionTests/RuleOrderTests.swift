@@ -25,7 +25,8 @@ import Testing
                 for rule in assumption.ensuredBy {
                     #expect(
                         try Self.position(of: rule) < start,
-                        "\(rule.name) must precede the phase '\(phase.name)', which assumes: \(assumption.text)")
+                        "\(rule.name) must precede the phase '\(phase.name)', which assumes: \(assumption.text)"
+                    )
                 }
             }
         }
@@ -46,7 +47,7 @@ import Testing
     }
 
     /// The mutant asks the rules that ensure an assumption only after all rules that rely on it.
-    @Test(.tags(.sweep)) func eachAssumptionFailsWhenItsRulesComeTooLate() throws {
+    @Test(.tags(.sweep)) func aScriptNoticesWhenAnAssumptionIsEnsuredTooLate() throws {
         for assumption in RulePhase.all.flatMap(\.newAssumptions) {
             let mutant = RulePhase.all.replacingRules { rule in
                 if assumption.ensuredBy.contains(where: { $0 === rule }) { return [] }
@@ -55,10 +56,23 @@ import Testing
             let scripts = try ScriptCoverage.scripts(inWhichOneDecides: assumption.ensuredBy)
             let isNoticed = try scripts.contains { script in
                 let stage = Stage(phases: mutant)
+                return try !script.holds { try stage.run($0) }
+            }
+            #expect(isNoticed, "no script changes without the rules that ensure: \(assumption.text)")
+        }
+    }
+
+    /// An assumption that holds everywhere would check nothing. Here each is claimed from the first rule on.
+    @Test(.tags(.sweep)) func eachAssumptionIsReportedWhenItIsClaimedTooEarly() throws {
+        for assumption in RulePhase.all.flatMap(\.newAssumptions) {
+            let mutant = [RulePhase("all rules", assumes: [assumption], Rule.all)]
+            let scripts = try ScriptCoverage.scripts(inWhichOneDecides: assumption.ensuredBy)
+            let isReported = try scripts.contains { script in
+                let stage = Stage(phases: mutant)
                 _ = try script.holds { try stage.run($0) }
                 return stage.recorder.violations.contains { $0.hasSuffix(assumption.text) }
             }
-            #expect(isNoticed, "no script notices that this is false: \(assumption.text)")
+            #expect(isReported, "no script shows that this can be false: \(assumption.text)")
         }
     }
 }

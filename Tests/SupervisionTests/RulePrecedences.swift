@@ -18,16 +18,19 @@ struct RulePrecedence: Sendable {
     static let all: [RulePrecedence] = fencing + primary + failover + standby
 
     private static let fencing: [RulePrecedence] = [
-        .init(.guardGone, before: .guardUnknown, otherwise: "a leader without a guard keeps its term for ever"),
-        .init(.rolledBackFence, before: .rolledBack, otherwise: "a restored machine's Postgres keeps running"),
+        .init(
+            .guardGone, before: .guardUnknown, otherwise: "a leader without a guard keeps its term for ever"),
+        .init(
+            .rolledBackFence, before: .rolledBack, otherwise: "a restored machine's Postgres keeps running"),
         .init(.overthrown, before: .orderRunning, otherwise: "a running operation delays the fencing"),
         .init(
             .promotionAbandoned, before: .orderRunning,
             otherwise: "a promotion finishes after its leader has lost the term"),
-        .init(.suspendedKill, before: .suspendedCampaign, otherwise: "a replaced primary tries to resume"),
+        .init(.suspendedKill, before: .suspended, otherwise: "a primary that must not resume stays alive"),
         .init(.wake, before: .suspended, otherwise: "a confirmed primary stays suspended"),
         .init(.hungFence, before: .primary, otherwise: "a hung primary keeps its role"),
-        .init(.callOffCopy, before: .orderRunning, otherwise: "a clone of a former primary is never cancelled"),
+        .init(
+            .callOffCopy, before: .orderRunning, otherwise: "a clone of a former primary is never cancelled"),
         .init(
             .recordOnItsWay, before: .clone,
             otherwise: "a crash during a clone leaves half a copy that the state file calls valid"),
@@ -38,8 +41,10 @@ struct RulePrecedence: Sendable {
     ]
 
     private static let primary: [RulePrecedence] = [
-        .init(.awaitUpgrade, before: .startFrozen, otherwise: "Postgres starts while its files are converted"),
-        .init(.unfollowedSource, before: .reopen, otherwise: "a primary opens beside the one at another site"),
+        .init(
+            .awaitUpgrade, before: .startFrozen, otherwise: "Postgres starts while its files are converted"),
+        .init(
+            .unfollowedSource, before: .reopen, otherwise: "a primary opens beside the one at another site"),
         .init(.awaitPartner, before: .reopen, otherwise: "a primary opens before the other site was asked"),
         .init(.arm, before: .awaitLease, otherwise: "the guard is never armed"),
         .init(.leaseRunsOut, before: .startPrimary, otherwise: "Postgres starts, only to be fenced at once"),
@@ -48,18 +53,26 @@ struct RulePrecedence: Sendable {
             otherwise: "clients read commits of the restarted primary that no standby has"),
         .init(.startPrimary, before: .awaitPrimary, otherwise: "the primary is never started"),
         .init(
-            .switchoverWouldLoseSlots, before: .switchoverClose, otherwise: "a switchover loses logical slots"),
+            .switchoverWouldLoseSlots, before: .switchoverClose, otherwise: "a switchover loses logical slots"
+        ),
         .init(
             .switchoverAwaitTarget, before: .switchoverClose,
             otherwise: "clients are held for a target that can't take over yet"),
-        .init(.awaitSessions, before: .switchoverStop, otherwise: "Postgres stops before sessions have drained"),
-        .init(.switchoverClose, before: .switchoverStop, otherwise: "Postgres stops while clients are routed to it"),
+        .init(
+            .awaitSessions, before: .switchoverStop, otherwise: "Postgres stops before sessions have drained"),
+        .init(
+            .switchoverClose, before: .switchoverStop,
+            otherwise: "Postgres stops while clients are routed to it"),
     ]
 
     private static let failover: [RulePrecedence] = [
-        .init(.freeze, before: .heldFrozen, otherwise: "a standby goes on acknowledging the old primary's commits"),
+        .init(
+            .freeze, before: .heldFrozen,
+            otherwise: "a standby goes on acknowledging the old primary's commits"),
         .init(.heldFrozen, before: .follow, otherwise: "a frozen standby streams from the old primary again"),
-        .init(.burnPromotion, before: .openLineage, otherwise: "standbys follow a timeline that was not reserved"),
+        .init(
+            .burnPromotion, before: .openLineage,
+            otherwise: "standbys follow a timeline that was not reserved"),
         .init(.promote, before: .awaitPromotion, otherwise: "the chosen member is never promoted"),
         .init(
             .awaitLeftBehind, before: .reserveTimeline,
@@ -70,10 +83,15 @@ struct RulePrecedence: Sendable {
     private static let standby: [RulePrecedence] = [
         .init(.stopForRewind, before: .rewind, otherwise: "pg_rewind runs on a running Postgres"),
         .init(.rewind, before: .tornRewind, otherwise: "data that could be rewound is cloned"),
-        .init(.closeGate, before: .follow, otherwise: "a standby follows a new primary without checking its WAL"),
-        .init(.awaitProof, before: .follow, otherwise: "different WAL under the same timeline number is accepted"),
+        .init(
+            .closeGate, before: .follow, otherwise: "a standby follows a new primary without checking its WAL"
+        ),
+        .init(
+            .awaitProof, before: .follow,
+            otherwise: "different WAL under the same timeline number is accepted"),
         .init(.markRewinding, before: .diverged, otherwise: "data that could be rewound is cloned"),
         .init(.diverged, before: .follow, otherwise: "a standby with diverged WAL streams from the primary"),
-        .init(.aheadOfPrimary, before: .follow, otherwise: "a standby streams from a primary that has less WAL"),
+        .init(
+            .aheadOfPrimary, before: .follow, otherwise: "a standby streams from a primary that has less WAL"),
     ]
 }

@@ -8,43 +8,43 @@ import Testing
     private func slot(_ name: String, at place: UInt64 = 100, isFailover: Bool = false) -> LogicalSlot {
         var slot = LogicalSlot(
             name: name, database: "shop", plugin: "p", confirmed: LSN(place), catalogXmin: TransactionID(7))
-        (slot.isTwoPhase, slot.isFailover, slot.copy) = (false, isFailover, SlotCopy(provenIn: "e1"))
+        (slot.isTwoPhase, slot.isFailover, slot.copy) = (false, isFailover, SlotCopyState(provenIn: "e1"))
         return slot
     }
 
     private func told(_ slots: [LogicalSlot]) throws -> SlotReport {
-        var telling = SlotTelling()
+        var telling = SlotListPublisher()
         telling.tell(SlotReport(era: "e1", logical: slots), term: 3)
         return try #require(telling.report)
     }
 
     @Test func slotsPastTheLimitAreNamedAndTheMessageStaysBounded() throws {
         let names = (1000..<6000).map { String(repeating: "s", count: 59) + String($0) }
-        let few = try told(names.prefix(SlotList.limit + 2).map { slot($0) })
-        #expect(few.logical.count == SlotList.limit)
-        #expect(few.uncarried == Array(names[SlotList.limit..<SlotList.limit + 2]))
+        let few = try told(names.prefix(PrimarySlotList.limit + 2).map { slot($0) })
+        #expect(few.logical.count == PrimarySlotList.limit)
+        #expect(few.uncarried == Array(names[PrimarySlotList.limit..<PrimarySlotList.limit + 2]))
         let many = try told(names.map { slot($0) })
         let rest = try #require(many.uncarried)
-        #expect(rest.last == "(\(names.count - SlotList.limit - rest.count + 1) more)")
+        #expect(rest.last == "(\(names.count - PrimarySlotList.limit - rest.count + 1) more)")
         #expect(try JSONEncoder().encode(many).count < 80_000)
     }
 
     @Test func onlyANewSlotMakesASwitchoverWaitForTheStandbysWord() {
-        var telling = SlotTelling()
+        var telling = SlotListPublisher()
         telling.tell(SlotReport(era: "e1", logical: [slot("a"), slot("b")]), term: 3)
         let first = telling.revision
         telling.tell(SlotReport(era: "e1", logical: [slot("a"), slot("b")]), term: 3)
         #expect(telling.revision == first)
         telling.tell(SlotReport(era: "e1", logical: [slot("a", at: 200)]), term: 3)
-        #expect((telling.revision, telling.grownAt) == (first + 1, first))
+        #expect((telling.revision, telling.requiredRevision) == (first + 1, first))
         telling.tell(SlotReport(era: "e1", logical: [slot("a", at: 200, isFailover: true)]), term: 3)
-        #expect(telling.grownAt == first + 2)
+        #expect(telling.requiredRevision == first + 2)
     }
 
     @Test func theFinalListMovesNoSlotBack() {
-        var telling = SlotTelling()
+        var telling = SlotListPublisher()
         telling.tell(SlotReport(era: "e1", logical: [slot("a", at: 300), slot("b")]), term: 3)
-        telling.tellFinal(SlotReport(era: "e1", logical: [slot("a"), slot("b", at: 200)]), term: 3)
+        telling.publishFinal(SlotReport(era: "e1", logical: [slot("a"), slot("b", at: 200)]), term: 3)
         #expect(telling.report?.logical.map(\.confirmed) == [LSN(300), LSN(200)])
     }
 
@@ -59,9 +59,9 @@ import Testing
             for (member, revision) in zip(members.dropFirst(), heard) {
                 var report = node.ownReport()
                 report.heardSlots = revision
-                node.peers.heard(HeardReport(member: member, report: report, at: node.now))
+                node.peers.heard(ReceivedMemberReport(member: member, report: report, at: node.now))
             }
-            return try #require(node.slotsToTell)
+            return try #require(node.slotReportForHeartbeat)
         }
         let revision = node.slots.telling.revision
         #expect(try told(when: [revision, 0]).logical.count == 100)
@@ -75,15 +75,15 @@ import Testing
         let copies = [slot("a"), slot("f", isFailover: true)]
         let report = try told([slot("a"), slot("f", at: 200, isFailover: true)])
         #expect(report.logical.map(\.name) == ["a"])
-        #expect(SlotList(report, timeline: 1).care(atPromotionOf: copies).advance.map(\.slot) == ["f"])
-        #expect(SlotList(SlotReport(era: "e1"), timeline: 1).care(atPromotionOf: copies).drop == ["a"])
+        #expect(PrimarySlotList(report, timeline: 1).care(atPromotionOf: copies).advance.map(\.slot) == ["f"])
+        #expect(PrimarySlotList(SlotReport(era: "e1"), timeline: 1).care(atPromotionOf: copies).drop == ["a"])
     }
 
     @Test func aPromotionDropsCopiesOfOtherSlotsAndLeavesAUsersOwn() throws {
         var (twoPhase, own) = (slot("b"), slot("own"))
         twoPhase.isTwoPhase = true
         own.copy = nil
-        let list = SlotList(try told([slot("a"), twoPhase]), timeline: 1)
+        let list = PrimarySlotList(try told([slot("a"), twoPhase]), timeline: 1)
         let care = list.care(atPromotionOf: [slot("a"), slot("b"), slot("gone"), own])
         #expect(care.drop == ["b", "gone"])
         #expect(care.advance.isEmpty)

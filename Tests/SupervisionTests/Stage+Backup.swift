@@ -13,8 +13,8 @@ extension Stage {
 
     func backupChange(_ command: ScriptCommand) -> BackupChange {
         if let location = command["found"] {
-            var record = BackupRecord()
-            record.newest = command["newest"].map { BackupRecord.Backup(label: $0, ended: 1) }
+            var record = RepositorySummary()
+            record.newest = command["newest"].map { RepositorySummary.Backup(label: $0, ended: 1) }
             (record.gap, record.failure) = (command["gap"].map(spaced), command["fails"].map(spaced))
             record.overdue = command["overdue"].map(spaced)
             return .found(record, repository: location)

@@ -54,7 +54,7 @@ extension Stage {
         case "join": join(command, member)
         case "claim": claim(command, member)
         case "founder":
-            var hello = FounderHello(
+            var hello = BootstrapGreeting(
                 member: Words(command).peer(member), expected: try command.number("expect"),
                 isBlank: !command.has("not-blank"))
             hello.knowsSecurity = command.has("release-0.2") ? nil : true
@@ -75,7 +75,7 @@ extension Stage {
                 began: try command.number("began"), reached: try command.number("reached"))
             lives[member] = (try Words(command).optional("nonce") ?? 7, life)
         case "rolled-back":
-            let verdict = RollbackVerdict(
+            let verdict = RollbackNotice(
                 nonce: try Words(command).optional("nonce") ?? 5, reached: try command.number("reached"),
                 isLed: command.has("led"))
             deliver(.rolledBack(verdict), from: sender(member))
@@ -149,7 +149,7 @@ extension Stage {
             epoch: try words.optional("armed"), deadline: now + validity,
             highestDisarmed: try words.optional("spent") ?? guardian?.highestDisarmed ?? 0,
             isPostgresAlive: command.has("alive"))
-        (report.isDoomed, report.wasKilled) = (command.has("doomed"), command.has("killed"))
+        (report.isKillPending, report.wasKilled) = (command.has("doomed"), command.has("killed"))
         guardian = report
         feed(.guardReported(report))
     }
@@ -191,7 +191,7 @@ extension Stage {
     /// then follows from the order, but for the words given.
     private func finish(_ command: ScriptCommand) throws {
         let wanted = command.has("background")
-        let isMeant: (OrderKind) -> Bool = {
+        let isMeant: (PostgresOperationKind) -> Bool = {
             if command.has("room") { return $0 == .makeRoom }
             if command.has("checkpoint") { return $0 == .checkpoint }
             if command["source"] != nil { return $0 == .surveySource || $0 == .askPartner }
@@ -211,15 +211,15 @@ extension Stage {
             result = .secured(at: postgres.position?.lsn ?? .zero)
         }
         if case .promote(let plan) = order, !didFail {
-            let position = postgres.settled ?? Position(timeline: 1, lsn: .zero)
+            let position = postgres.finalWALPosition ?? WALPosition(timeline: 1, lsn: .zero)
             result = .promoted(timeline: plan.timeline, switchLSN: position.lsn)
-            postgres.position = Position(timeline: plan.timeline, lsn: position.lsn)
+            postgres.position = WALPosition(timeline: plan.timeline, lsn: position.lsn)
             if let text = command["promoted"] {
                 let position = try Words(command).position(text)
                 result = .promoted(timeline: position.timeline, switchLSN: position.lsn)
                 postgres.position = position
             }
-            postgres.settled = nil
+            postgres.finalWALPosition = nil
         }
         postgres = try Words(command).report(from: postgres, at: now)
         tellGuardOfProcess(after: order, didFail: didFail)
@@ -228,13 +228,14 @@ extension Stage {
         outcome.source = try Words(command).sourceView().map { compared($0, for: order) }
         outcome.diskSurvey = command["survey"].map(spaced)
         outcome.idleSessions = try Words(command).optional("idle") ?? 0
-        outcome.freeSlots = try Words(command).optional("free-slots").map { [FreeSlots(count: $0)] } ?? []
+        outcome.freeSlots =
+            try Words(command).optional("free-slots").map { [FreeConnectionSlots(count: $0)] } ?? []
         if command.has("fits") { outcome.fitsClone = true }
         pending.append(.postgresFinished(job, outcome))
         feed(.tick)
     }
 
-    private func tellGuardOfProcess(after order: PostgresOrder, didFail: Bool) {
+    private func tellGuardOfProcess(after order: PostgresOperation, didFail: Bool) {
         guard !didFail, var report = guardian else { return }
         switch order {
         case .startStandby, .startPrimary: report.isPostgresAlive = true
@@ -244,24 +245,29 @@ extension Stage {
         if report != guardian { tellGuard(report) }
     }
 
-    private func succeed(_ order: PostgresOrder) {
+    private func succeed(_ order: PostgresOperation) {
         switch order {
         case .initialize(let attempt, _):
             (postgres.state, postgres.foundingMarker, postgres.systemIdentifier) = (.stopped, attempt, 7)
-        case .startStandby: (postgres.state, postgres.gate, postgres.settled) = (.standby, .closed, nil)
-        case .startPrimary: (postgres.state, postgres.settled) = (.primary, nil)
+        case .startStandby:
+            (postgres.state, postgres.gate, postgres.finalWALPosition) = (.standby, .closed, nil)
+        case .startPrimary: (postgres.state, postgres.finalWALPosition) = (.primary, nil)
         case .stop:
-            (postgres.state, postgres.gate, postgres.settled) = (.stopped, .closed, postgres.position)
+            (postgres.state, postgres.gate, postgres.finalWALPosition) = (
+                .stopped, .closed, postgres.position
+            )
             postgres.streaming = false
         case .freeze:
-            (postgres.gate, postgres.settled, postgres.streaming) = (.closed, postgres.position, false)
+            (postgres.gate, postgres.finalWALPosition, postgres.streaming) = (
+                .closed, postgres.position, false
+            )
         case .follow(let upstream):
-            (postgres.gate, postgres.settled, postgres.streaming) = (.open, nil, true)
+            (postgres.gate, postgres.finalWALPosition, postgres.streaming) = (.open, nil, true)
             postgres.streamingFrom = "\(upstream.address):\(upstream.port)"
             postgres.streamingName = upstream.applicationName
         case .promote: postgres.state = .primary
         case .clone(let plan): (postgres.state, postgres.systemIdentifier) = (.stopped, plan.systemIdentifier)
-        case .rewind: (postgres.state, postgres.settled) = (.stopped, nil)
+        case .rewind: (postgres.state, postgres.finalWALPosition) = (.stopped, nil)
         case .upgrade(let plan): succeed(plan)
         case .configure, .tendSlots, .fetchSlots, .checkpoint, .archive, .makeRoom, .fetchWAL, .surveySource,
             .clients, .compareWAL:
@@ -270,9 +276,9 @@ extension Stage {
     }
 
     /// The new data of an upgrade has the system identifier 8.
-    private func succeed(_ plan: UpgradePlan) {
-        func reach(_ step: UpgradeStage.Step, system: UInt64? = 8) {
-            postgres.upgrade = UpgradeStage(
+    private func succeed(_ plan: UpgradeStepPlan) {
+        func reach(_ step: UpgradeFileState.Step, system: UInt64? = 8) {
+            postgres.upgrade = UpgradeFileState(
                 id: plan.id, major: plan.programs.major, step: step, system: system)
         }
         switch plan.step {
@@ -282,8 +288,8 @@ extension Stage {
         case .undo: reach(.begun, system: nil)
         case .install:
             reach(.installed)
-            let start = Position(timeline: 1, lsn: LSN(0x900_0000))
-            (postgres.systemIdentifier, postgres.position, postgres.settled) = (8, start, start)
+            let start = WALPosition(timeline: 1, lsn: LSN(0x900_0000))
+            (postgres.systemIdentifier, postgres.position, postgres.finalWALPosition) = (8, start, start)
         case .tidy: postgres.upgrade = nil
         case .tend: break
         }
@@ -319,7 +325,7 @@ extension Stage {
 
     private func sample(_ command: ScriptCommand) {
         let disk = CheckLine("disk", "as the script says", isPassing: !command.has("failing"))
-        node?.take(CheckSample(takenAt: now, machine: [disk]))
+        node?.handle(HealthCheckSample(takenAt: now, machine: [disk]))
     }
 
     private func showChecks() {
@@ -368,7 +374,7 @@ extension Stage {
             if command.has("votes-elsewhere") { votingElsewhere.insert(member) }
             guard node?.isLeader != true else { continue }
             // Known from the days when this node followed.
-            node?.peers.heard(HeardReport(member: member, report: report, at: now))
+            node?.peers.heard(ReceivedMemberReport(member: member, report: report, at: now))
         }
     }
 
@@ -479,7 +485,7 @@ extension Stage {
     private func change(_ command: ScriptCommand) throws -> SettingsChange {
         var change = SettingsChange()
         change.leaseMilliseconds = try command["lease"].map(Words(command).duration)?.milliseconds
-        change.mode = command["become"].flatMap(Durability.Mode.init(rawValue:))
+        change.mode = command["become"].flatMap(SyncQuorum.Mode.init(rawValue:))
         change.maximumLagOnFailover = try Words(command).optional("far")
         change.diskReadOnlyAt = try Words(command).optional("disk-limit")
         change.tls = command["tls"].map { $0 == "on" }
@@ -490,8 +496,8 @@ extension Stage {
         return change
     }
 
-    private func consent(_ command: ScriptCommand) -> Consent? {
-        command.has("dry-run") ? nil : Consent(by: "root on a", at: 0)
+    private func consent(_ command: ScriptCommand) -> DataLossConsent? {
+        command.has("dry-run") ? nil : DataLossConsent(by: "root on a", at: 0)
     }
 
     /// Scripts have no spaces inside a value.

@@ -19,23 +19,23 @@ enum UpstreamWAL: String {
 /// Histories and machines that have the same name or number as another.
 extension Stage {
     /// Comparisons and questions to the partner end at once, as the script has said before.
-    func answersAtOnce(_ order: PostgresOrder, _ job: JobID) -> Bool {
+    func answersAtOnce(_ order: PostgresOperation, _ job: JobID) -> Bool {
         var outcome = PostgresOutcome(result: .done, report: postgres)
         switch order {
         case .compareWAL(let plan):
             let lsn = upstreamWAL == .behind ? plan.own.lsn.bytes - 8 : 1 << 40
-            let end = Position(timeline: plan.upstream.timeline, lsn: LSN(lsn))
+            let end = WALPosition(timeline: plan.upstream.timeline, lsn: LSN(lsn))
             outcome.comparison = comparison(of: plan.own, with: history(endingAt: end, knowing: []))
             if outcome.comparison == nil { outcome.result = .failed("no answer") }
         case .surveySource(let plan) where plan.purpose == .partner && !isPartnerSlow:
-            outcome.source = SourceView()
+            outcome.source = SourceClusterStatus()
         default: return false
         }
         pending.append(.postgresFinished(job, outcome))
         return true
     }
 
-    func compared(_ view: SourceView, for order: PostgresOrder) -> SourceView {
+    func compared(_ view: SourceClusterStatus, for order: PostgresOperation) -> SourceClusterStatus {
         guard case .surveySource(let plan) = order, let own = plan.own, let server = view.server else {
             return view
         }
@@ -44,7 +44,7 @@ extension Stage {
         return view
     }
 
-    private func comparison(of own: Position, with theirs: WALHistory) -> WALComparison? {
+    private func comparison(of own: WALPosition, with theirs: WALHistory) -> WALComparison? {
         guard upstreamWAL != .silent else { return nil }
         let mine = history(endingAt: own, knowing: node?.store.data.lostBranches ?? [])
         return WALComparison(own: mine, theirs: theirs) { position in
@@ -52,7 +52,7 @@ extension Stage {
         }
     }
 
-    private func history(endingAt end: Position, knowing lost: [Lineage]) -> WALHistory {
+    private func history(endingAt end: WALPosition, knowing lost: [TimelineRecord]) -> WALHistory {
         var (forks, timeline) = ([TimelineFork](), end.timeline)
         while let lineage = (lost + (node?.document?.lineages ?? [])).first(where: { $0.timeline == timeline }
         ),
@@ -70,25 +70,28 @@ extension Stage {
     func speakAsCopy(_ command: ScriptCommand, of member: MemberID) {
         guard let entry = node?.hard.accepted, let recorded = entry.document.member(member) else { return }
         var copy = sender(member)
-        var origin = LinkOrigin(declared: address(command["address"] ?? recorded.address), host: "10.0.9.9")
+        var origin = SenderConnectionInfo(
+            declared: address(command["address"] ?? recorded.address), host: "10.0.9.9")
         if !command.has("no-original") { origin.links = [(recorded.peerAddress, copy.nonce)] }
         copy.nonce = 99
         let offer = Message.offer(term: (node?.term ?? 0) + 1, entry, committed: entry.version)
-        var envelope = Envelope(cluster: entry.document.clusterID, body: .consensus(offer))
+        var envelope = PeerMessage(cluster: entry.document.clusterID, body: .consensus(offer))
         envelope.life = StateSequence(began: 1000, reached: 1000)
         feed(.received(envelope, from: copy, channel: 99, origin: origin))
     }
 
     func deliverDuplicateVerdict(_ command: ScriptCommand, from member: MemberID) {
         guard let node, let recorded = node.myRecord else { return }
-        var envelope = Envelope(cluster: node.clusterID, body: .news)
-        envelope.duplicate = DuplicateVerdict(
+        var envelope = PeerMessage(cluster: node.clusterID, body: .news)
+        envelope.duplicate = DuplicateMachineNotice(
             nonce: node.nonce, original: address(command["original"] ?? recorded.address))
         feed(.received(envelope, from: sender(member), channel: nil))
     }
 
     func meetNamesake(_ command: ScriptCommand) {
         let dialled = command.has("dialled") ? node?.myRecord.map { address($0.address) } : nil
-        feed(.metNamesake(99, LinkOrigin(declared: address("10.0.9.9"), host: "10.0.9.9"), dialled: dialled))
+        feed(
+            .metNamesake(
+                99, SenderConnectionInfo(declared: address("10.0.9.9"), host: "10.0.9.9"), dialled: dialled))
     }
 }

@@ -8,7 +8,7 @@ extension Stage {
     func answerAsProxies(_ command: ScriptCommand) throws {
         let count = { (key: String) in try Words(command).optional(key) ?? 0 as Int }
         let answers = try (command.bare.first ?? "").split(separator: ",").map { name in
-            MoveAnswer(
+            SessionMoveReply(
                 MemberID(String(name)), busy: try count("busy"), groups: try count("groups"),
                 unread: try count("unread"))
         }

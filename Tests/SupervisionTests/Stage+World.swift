@@ -10,7 +10,7 @@ struct LeaderWord {
     var opened: Bool
     /// It is promoted, and its clients wait for standbys still.
     var isOpening = false
-    var position: Position?
+    var position: WALPosition?
     /// The primary has not made a checkpoint on its timeline yet.
     var lacksCheckpoint = false
     /// Nil: it shares no turns out.
@@ -18,7 +18,7 @@ struct LeaderWord {
     var slots: SlotReport?
     var slotLoader: MemberID?
     var restarter: MemberID?
-    var archive: ArchiveNews?
+    var archive: ArchiveStatus?
     var repeatAt: Instant
 }
 
@@ -70,7 +70,7 @@ extension Stage {
     }
 
     /// A peer that answers grants every vote and stores every append at once.
-    func answer(_ envelope: Envelope, as member: MemberID) {
+    func answer(_ envelope: PeerMessage, as member: MemberID) {
         guard let report = answering[member], case .consensus(let message) = envelope.body else { return }
         switch message {
         case .preVote(let request): vote(request, isPreVote: true, as: member)
@@ -94,9 +94,9 @@ extension Stage {
 
     func deliver(
         _ message: Message<ClusterDocument>, from member: MemberID,
-        _ adorn: (inout Envelope) -> Void = { _ in }
+        _ adorn: (inout PeerMessage) -> Void = { _ in }
     ) {
-        var envelope = Envelope(
+        var envelope = PeerMessage(
             cluster: (node?.document ?? document)?.clusterID, body: .consensus(message))
         adorn(&envelope)
         envelope.life = lives[member]?.life
@@ -104,13 +104,13 @@ extension Stage {
         pending.append(.received(envelope, from: sender(member), channel: isOnOurLink ? nil : 9))
     }
 
-    func deliver(_ body: Envelope.Body, from sender: Sender) {
-        let envelope = Envelope(cluster: (node?.document ?? document)?.clusterID, body: body)
+    func deliver(_ body: PeerMessage.Body, from sender: Sender) {
+        let envelope = PeerMessage(cluster: (node?.document ?? document)?.clusterID, body: body)
         feed(.received(envelope, from: sender, channel: 9))
     }
 
     func claim(_ command: ScriptCommand, _ member: MemberID) {
-        var envelope = Envelope(cluster: document?.clusterID, body: .news)
+        var envelope = PeerMessage(cluster: document?.clusterID, body: .news)
         let agents = command["agents"]?.split(separator: ",").compactMap { BootNonce($0) }
         envelope.claim = AddressClaim(member: Words(command).peer(member), agents: agents)
         let nonce = command["nonce"].flatMap { BootNonce($0) } ?? 7
@@ -121,11 +121,11 @@ extension Stage {
     }
 
     func rollCall(_ command: ScriptCommand, _ member: MemberID) throws {
-        var envelope = Envelope(cluster: document?.clusterID, body: .news)
+        var envelope = PeerMessage(cluster: document?.clusterID, body: .news)
         let isAnswer = command.name == "untouched"
         let version = Version(
             term: document?.primary?.epoch ?? 0, index: try Words(command).optional("index") ?? 1)
-        envelope.rollCall = RollCallWord(
+        envelope.rollCall = RollCallMessage(
             caller: try Words(command).optional("caller") ?? (isAnswer ? 5 : 7),
             accepted: isAnswer ? version : nil)
         let isOnOurLink = isAnswer && !command.has("elsewhere")
@@ -139,7 +139,7 @@ extension Stage {
     }
 
     func say(
-        _ word: LeaderWord, version: Version, entry: Entry<ClusterDocument>?, final: Position?,
+        _ word: LeaderWord, version: Version, entry: Entry<ClusterDocument>?, final: WALPosition?,
         isCommitted: Bool = true
     ) {
         sequence += 1
@@ -179,14 +179,14 @@ extension Stage {
             lacksCheckpoint: command.has("no-checkpoint"), copiers: words.names("copiers"),
             slots: try words.slots(), slotLoader: command["loader"].map { MemberID($0) }, repeatAt: now)
         word.restarter = command["restarter"].map { MemberID($0) }
-        word.archive = try command["archived"].map { ArchiveNews(upTo: try words.position($0)) }
+        word.archive = try command["archived"].map { ArchiveStatus(upTo: try words.position($0)) }
         let version = entry?.version ?? node?.hard.acceptedVersion ?? .none
         say(word, version: version, entry: entry, final: nil, isCommitted: !command.has("uncommitted"))
         feed(.tick)
     }
 
-    func beacon(_ word: LeaderWord, _ newer: ClusterDocument?, final: Position?) -> Beacon {
-        var beacon = Beacon(term: word.term, sequence: sequence)
+    func beacon(_ word: LeaderWord, _ newer: ClusterDocument?, final: WALPosition?) -> PrimaryAnnouncement {
+        var beacon = PrimaryAnnouncement(term: word.term, sequence: sequence)
         if word.opened || word.isOpening { beacon.primary = (newer ?? node?.document)?.primary }
         beacon.opened = word.opened
         beacon.checkpointTimeline = word.lacksCheckpoint ? nil : beacon.primary?.timeline
@@ -219,7 +219,9 @@ extension Stage {
         case .postgres(_, .startPrimary):
             expect(guardian?.epoch == node.term, "a primary is started with the guard not armed")
         case .postgres(_, .follow):
-            expect(postgres.gate == .open || postgres.settled != nil, "follows without knowing its own end")
+            expect(
+                postgres.gate == .open || postgres.finalWALPosition != nil,
+                "follows without knowing its own end")
         case .send(let envelope, _): judge(envelope)
         case .armGuard(_, let deadline, _):
             let limit = node.raft.leaseEnd.map { $0 - node.raft.timings.killMargin }
@@ -241,7 +243,7 @@ extension Stage {
         expect(postgres.gate == .closed, "a promotion is ordered with the gate open")
     }
 
-    private func judge(_ envelope: Envelope) {
+    private func judge(_ envelope: PeerMessage) {
         switch envelope.body {
         case .frozen(let answer):
             expect(disk.data.frozenTerm >= answer.term, "a freeze is answered before it is on disk")
@@ -252,7 +254,7 @@ extension Stage {
         case .consensus(.release), .consensus(.timeoutNow):
             expect(guardian?.epoch == nil, "a term is released with the guard armed")
             expect(
-                guardian?.isPostgresAlive == false || guardian?.isDoomed == true
+                guardian?.isPostgresAlive == false || guardian?.isKillPending == true
                     || postgres.state != .primary,
                 "a term is released while Postgres may write")
         default: break
@@ -264,6 +266,6 @@ extension Stage {
     }
 }
 
-extension PostgresOrder {
+extension PostgresOperation {
     var opensGate: Bool { if case .follow = self { true } else { false } }
 }

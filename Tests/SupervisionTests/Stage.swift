@@ -61,7 +61,7 @@ final class Stage {
     var arePostgresProcessesStuck = false
     var areWritesManual = false
     var postgres = PostgresReport(state: .stopped, takenAt: .zero)
-    var orders: [(job: JobID, order: PostgresOrder)] = []
+    var orders: [(job: JobID, order: PostgresOperation)] = []
 
     // The others.
     var document: ClusterDocument?

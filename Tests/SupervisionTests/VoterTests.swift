@@ -12,7 +12,7 @@ import Testing
         document.voters = Voters(Array(names.prefix(voters)))
         document.systemIdentifier = 7
         document.maximumTimeline = 1
-        document.append(Lineage(epoch: 4, timeline: 1, parent: nil, member: "a", status: .open))
+        document.append(TimelineRecord(epoch: 4, timeline: 1, parent: nil, member: "a", status: .open))
         document.primary = PrimaryRecord(member: "a", epoch: 4, timeline: 1)
         let stage = Stage()
         for (place, name) in names.enumerated().dropFirst() {
@@ -20,12 +20,12 @@ import Testing
                 dataState: place < voters ? .valid : state, state: .started, role: .replica, streaming: true,
                 frozenTerm: 0,
                 agentVersion: "1")
-            report.position = Position(timeline: 1, lsn: LSN(700))
+            report.position = WALPosition(timeline: 1, lsn: LSN(700))
             stage.answering[name] = report
         }
         stage.begin(as: "a", with: document, armed: 4)
         stage.postgres = PostgresReport(state: .primary, takenAt: stage.now)
-        stage.postgres.position = Position(timeline: 1, lsn: LSN(700))
+        stage.postgres.position = WALPosition(timeline: 1, lsn: LSN(700))
         stage.postgres.systemIdentifier = 7
         stage.feed(.postgresReported(stage.postgres))
         stage.pass(.seconds(2), hearing: false)

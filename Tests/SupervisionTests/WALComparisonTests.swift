@@ -3,8 +3,8 @@ import Testing
 
 /// Where two servers' WAL is compared, and what follows from the answers.
 @Suite struct WALComparisonTests {
-    private func at(_ timeline: Timeline, _ lsn: UInt64) -> Position {
-        Position(timeline: timeline, lsn: LSN(lsn))
+    private func at(_ timeline: Timeline, _ lsn: UInt64) -> WALPosition {
+        WALPosition(timeline: timeline, lsn: LSN(lsn))
     }
 
     private func history(_ forks: [(child: Timeline, lsn: UInt64)], end: UInt64) -> WALHistory {
@@ -15,7 +15,7 @@ import Testing
     }
 
     @Test func anAncestorIsComparedAtItsOwnEnd() {
-        var asked: [Position] = []
+        var asked: [WALPosition] = []
         let found = WALComparison(own: history([], end: 80), theirs: history([(2, 100)], end: 300)) {
             asked.append($0)
             return true

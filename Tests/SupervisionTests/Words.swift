@@ -14,7 +14,8 @@ struct Words {
         "removed", "loan", "mode", "copies", "need", "copies-next", "need-next", "floor",
         "from", "word-for", "upgrade",
     ]
-    static let source = SourceLogin(hosts: [.init(address: "10.0.0.s", port: 5432)], role: "r", password: "p")
+    static let source = SourceConnectionSettings(
+        hosts: [.init(address: "10.0.0.s", port: 5432)], role: "r", password: "p")
     private static let documentWords = ["reserved", "system-known", "paused"]
 
     static func changesDocument(_ word: String) -> Bool {
@@ -25,12 +26,12 @@ struct Words {
         command[key] == nil ? nil : try command.number(key) as Value
     }
 
-    func position(_ text: String) throws -> Position {
+    func position(_ text: String) throws -> WALPosition {
         let parts = text.split(separator: ":")
         guard parts.count == 2, let timeline = Timeline(parts[0]), let lsn = LSN(String(parts[1])) else {
             throw ScriptError(place: command.place, problem: "'\(text)' is no position such as 2:0/500")
         }
-        return Position(timeline: timeline, lsn: lsn)
+        return WALPosition(timeline: timeline, lsn: lsn)
     }
 
     func duration(_ text: String) throws -> Duration {
@@ -45,14 +46,14 @@ struct Words {
 
     // MARK: the document
 
-    private func change(_ durability: inout Durability) throws {
-        if let mode = command["mode"].flatMap(Durability.Mode.init(rawValue:)) { durability.mode = mode }
+    private func change(_ durability: inout SyncQuorum) throws {
+        if let mode = command["mode"].flatMap(SyncQuorum.Mode.init(rawValue:)) { durability.mode = mode }
         if let copies = names("copies") {
-            durability.current = Durability.SyncSet(copies)
+            durability.current = SyncQuorum.SyncSet(copies)
             durability.current.acknowledgements = try optional("need") ?? durability.current.acknowledgements
         }
         if let copies = names("copies-next") {
-            var next = Durability.SyncSet(copies)
+            var next = SyncQuorum.SyncSet(copies)
             next.acknowledgements = try optional("need-next") ?? next.acknowledgements
             durability.next = next
         }
@@ -78,7 +79,7 @@ struct Words {
             if let parent: Timeline = try optional("from") {
                 document.lineages.removeAll { $0.timeline > parent }
                 document.append(
-                    Lineage(
+                    TimelineRecord(
                         epoch: epoch, timeline: timeline, parent: parent, member: MemberID(primary),
                         status: .open))
                 document.maximumTimeline = timeline
@@ -86,7 +87,7 @@ struct Words {
             grow(&document, to: timeline, epoch: epoch, by: MemberID(primary))
         }
         if command.has("tls-by-default") {
-            var security = Security(key: "k")
+            var security = SecurityConfiguration(key: "k")
             (security.wantsTLS, security.isTLSByDefault, security.tls) = (true, true, .required)
             document.security = security
         }
@@ -103,16 +104,16 @@ struct Words {
             document.founding = BootstrapAttempt(attempt: attempt, member: MemberID(command["by"] ?? "a"))
         }
         if let named = command["word-for"] {
-            let consent = Consent(by: "root on b", at: 0)
+            let consent = DataLossConsent(by: "root on b", at: 0)
             document.overrides.append(
-                Override(.failover, target: MemberID(named), consent, term: 0, loss: []))
+                OperatorOverride(.failover, target: MemberID(named), consent, term: 0, loss: []))
         }
         addOrigins(to: &document)
         if let phase = command["upgrade"] { document = try upgrade(document, to: phase) }
         document.primaryRegion = command["region"] ?? document.primaryRegion
         if command.has("suspends") { document.suspendsPrimary = true }
         if command.has("keeps") { document.keepsSessions = true }
-        if command.has("paused") { document.pause = Pause(since: .none) }
+        if command.has("paused") { document.pause = FailoverPause(since: .none) }
         for gone in names("removed") ?? [] {
             document.removed.append(RemovedMember(id: gone, instance: "\(gone)#1", incarnation: 1))
         }
@@ -159,7 +160,7 @@ struct Words {
         while document.maximumTimeline < timeline {
             let next = document.maximumTimeline + 1
             document.append(
-                Lineage(
+                TimelineRecord(
                     epoch: next == timeline ? epoch : Term(next), timeline: next,
                     parent: next == 1 ? nil : next - 1, switchLSN: LSN(UInt64(next) << 8), member: member,
                     status: .open))
@@ -206,8 +207,8 @@ struct Words {
 
     // MARK: the disk and the settings
 
-    func record() throws -> DataRecord {
-        var record = DataRecord()
+    func record() throws -> LocalDataRecord {
+        var record = LocalDataRecord()
         record.state = command["data"].flatMap { DataState(rawValue: $0) } ?? .valid
         if command.has("bare") || command["primary"] == nil, command["data"] == nil { record.state = .none }
         record.frozenTerm = try optional("frozen") ?? 0
@@ -250,10 +251,10 @@ struct Words {
     // MARK: reports
 
     /// Of `source=2:0/500 [source-system=8] [source-standby]`. Timeline n began at 0/n00.
-    func sourceView() throws -> SourceView? {
+    func sourceView() throws -> SourceClusterStatus? {
         guard let end = try command["source"].map(position) else { return nil }
-        var view = SourceView()
-        view.server = SourceView.Server(
+        var view = SourceClusterStatus()
+        view.server = SourceClusterStatus.SourceServer(
             host: Self.source.hosts[0], systemIdentifier: try optional("source-system") ?? 7, position: end,
             isPrimary: !command.has("source-standby"))
         view.server?.forks = (1..<end.timeline).map {
@@ -271,7 +272,9 @@ struct Words {
         }
         if let text = command["archives"] { report.archives = text == "on" }
         if let gate = command["gate"] { report.gate = gate == "open" ? .open : .closed }
-        if let text = command["settled"] { report.settled = text == "none" ? nil : try position(text) }
+        if let text = command["settled"] {
+            report.finalWALPosition = text == "none" ? nil : try position(text)
+        }
         if let text = command["at"] { report.position = text == "none" ? nil : try position(text) }
         if let from = command["streaming"] {
             report.streaming = from != "none"
@@ -280,7 +283,7 @@ struct Words {
         }
         report.systemIdentifier = try optional("system") ?? report.systemIdentifier
         (report.version, report.upgrade) = (command["version"] ?? known.version, known.upgrade)
-        if let step = command["stage"].flatMap(UpgradeStage.Step.init) { report.upgrade?.step = step }
+        if let step = command["stage"].flatMap(UpgradeFileState.Step.init) { report.upgrade?.step = step }
         report.foundingMarker = try optional("marker") ?? report.foundingMarker
         report.checkpointTimeline = try optional("checkpoint") ?? report.checkpointTimeline
         if let text = command["acks"] { report.standbys = try acknowledgements(text) }
@@ -325,7 +328,7 @@ struct Words {
             }
             var slot = LogicalSlot(
                 name: parts[0], database: "shop", plugin: "p", confirmed: place, catalogXmin: xmin)
-            if parts.count > 3 { slot.copy = SlotCopy(provenIn: parts[3] == "-" ? nil : parts[3]) }
+            if parts.count > 3 { slot.copy = SlotCopyState(provenIn: parts[3] == "-" ? nil : parts[3]) }
             if command.has("synced") { slot.isSynced = true }
             return slot
         }
@@ -335,7 +338,7 @@ struct Words {
             guard parts.count == 2, let xmin = TransactionID(parts[1]) else {
                 throw ScriptError(place: command.place, problem: "'\(word)' is no holder such as b:40")
             }
-            return HeldCatalog(slot: Member.slotName(for: MemberID(parts[0])), xmin: xmin)
+            return RetainedCatalogXmin(slot: Member.slotName(for: MemberID(parts[0])), xmin: xmin)
         }
         return report
     }
@@ -364,7 +367,9 @@ struct Words {
         report.position = try command["at"].map(position)
         report.unfit = command["unfit"]
         report.systemIdentifier = try optional("system")
-        report.upgrade = command["relinked"].map { UpgradeProgress(id: $0, isRelinked: true, failure: nil) }
+        report.upgrade = command["relinked"].map {
+            StandbyUpgradeProgress(id: $0, isRelinked: true, failure: nil)
+        }
         report.securityRevision = try optional("revision")
         report.archivedUpTo = try command["archived"].map(position)
         report.showsOwnCertificate = command["certificate"].map { $0 == "own" }

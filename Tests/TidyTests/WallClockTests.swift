@@ -47,7 +47,7 @@ import Testing
     static let dates = [
         #"\.joined\b(?!\()"#: [
             "Sources/Supervision/Model/Member.swift", "Sources/Supervision/Membership/Membership.swift",
-            "Sources/Supervision/Reporting/Status.swift",
+            "Sources/Supervision/Monitoring/Reporting/Status.swift",
         ],
         #"\b[pP]ause\??\.until\b"#: [],
     ]

@@ -20,7 +20,7 @@ extension Agent {
         }
     }
 
-    /// See `LinkOrigin.links`.
+    /// See `SenderConnectionInfo.links`.
     func links(to sender: Sender) -> [(address: PeerAddress, agent: BootNonce)] {
         guard hasNamesakes else { return [] }
         return greeted.filter { $0.peer.agent.durable.instance == sender.instance }.map {
@@ -40,8 +40,8 @@ extension Agent {
 }
 
 extension Machine {
-    var linkOrigin: LinkOrigin {
+    var linkOrigin: SenderConnectionInfo {
         let declared = PeerAddress(member: nil, host: settings.member.address, port: settings.member.peerPort)
-        return LinkOrigin(declared: declared, host: address)
+        return SenderConnectionInfo(declared: declared, host: address)
     }
 }

@@ -26,8 +26,8 @@ final class Agent {
     private var exitAction: (() -> Void)?
 
     // What the probes found.
-    private var connectionSilence = Silence()
-    private var storageSilence = Silence()
+    private var connectionSilence = ProbeFailureTimer()
+    private var storageSilence = ProbeFailureTimer()
     private var answeredAt: Instant?
     private var writtenAt: Instant?
     private var wasCalm = false
@@ -35,7 +35,7 @@ final class Agent {
     private static let roomForWAL: UInt64 = 10 << 30
 
     /// How long the guard's answer may take before the agent takes it for lost.
-    private var guardTimeout: Duration { world.options.timings.demoteMargin }
+    private var guardTimeout: Duration { world.options.timings.shutdownMargin }
     /// One way over the guard's socket; always the same, as a socket keeps order.
     static let guardDelay = Duration.microseconds(150)
     static let pollInterval = Duration.seconds(1)
@@ -48,7 +48,7 @@ final class Agent {
     }
 
     /// What the last agent has left.
-    private var alarms = AlarmMemory()
+    private var alarms = PersistedAlarms()
 
     private var world: World { machine.world }
     var sender: Sender { Sender(member: machine.id, instance: durable.instance, nonce: nonce) }
@@ -69,7 +69,7 @@ final class Agent {
         world.note(machine, "agent starts")
         ask(.look)
         poll(after: .milliseconds(5))
-        (connectionSilence, storageSilence, wasCalm) = (Silence(), Silence(), false)
+        (connectionSilence, storageSilence, wasCalm) = (ProbeFailureTimer(), ProbeFailureTimer(), false)
         readiness = ReadinessModel()
         watchHealth(after: .milliseconds(10))
         feed(.tick)
@@ -91,7 +91,7 @@ final class Agent {
 
     /// The disk is another one.
     func forgetEverything() {
-        alarms = AlarmMemory()
+        alarms = PersistedAlarms()
         durable = DurableState(instance: machine.settings.member.instance, member: machine.id)
         promise = nil
     }
@@ -164,8 +164,9 @@ final class Agent {
             let postgres = machine.postgres
             if postgres.server != nil, !postgres.hangs, !postgres.isHalted { answeredAt = machine.now }
             if postgres.server != nil, !machine.doesStorageHang { writtenAt = machine.now }
-            connectionSilence.look(passed: answeredAt, isExpected: postgres.server != nil, at: machine.now)
-            storageSilence.look(
+            connectionSilence.recordObservation(
+                passed: answeredAt, isExpected: postgres.server != nil, at: machine.now)
+            storageSilence.recordObservation(
                 passed: machine.doesStorageHang ? writtenAt : machine.now,
                 isExpected: postgres.isAlive || machine.doesStorageHang, at: machine.now)
             let report = HealthReport(
@@ -218,7 +219,7 @@ final class Agent {
         action?()
     }
 
-    private func startOver(_ data: DataState, _ origin: Belonging) {
+    private func startOver(_ data: DataState, _ origin: FormerMembership) {
         world.note(machine, "agent starts over as a new instance")
         die()
         let instance = "\(machine.id.name)-\(String(world.random.next(), radix: 36))"
@@ -297,7 +298,7 @@ final class Agent {
         }
     }
 
-    /// As the daemon's `GuardKeeper` does, and Postgres with it: nobody else would end that in time.
+    /// As the daemon's `GuardSupervisor` does, and Postgres with it: nobody else would end that in time.
     private func endMuteGuard() {
         let guardian = machine.guardian
         world.note(machine, "agent ends a guard that does not answer")
@@ -333,9 +334,9 @@ final class Agent {
 
     // MARK: links
 
-    private func send(_ envelope: Envelope, to destination: Destination) {
+    private func send(_ envelope: PeerMessage, to destination: MessageDestination) {
         var envelope = envelope
-        envelope.life = node?.life
+        envelope.life = node?.stateSequence
         switch destination {
         case .member(let member):
             if peersVersion != world.network.hostsVersion {
@@ -355,13 +356,14 @@ final class Agent {
         }
     }
 
-    /// A message on a link that the sender's agent (in its life `life`) opened to us.
+    /// A message on a link that the sender's agent (in its life `stateSequence`) opened to us.
     func receive(
-        _ envelope: Envelope, from sender: Sender, at origin: LinkOrigin, of peer: Machine, life: Int
+        _ envelope: PeerMessage, from sender: Sender, at origin: SenderConnectionInfo, of peer: Machine,
+        life: Int
     ) {
         guard process.isRunning else { return }
         // One number per peer and life of its agent, the same at each message.
-        let channel = Channel(peer.index) << 32 | Channel(life)
+        let channel = InboundLinkID(peer.index) << 32 | InboundLinkID(life)
         feed(.received(envelope, from: sender, channel: channel, origin: origin))
     }
 }

@@ -72,7 +72,7 @@ extension PostgresModel {
     }
 
     /// Moves the hold, and then recycles all that nothing keeps, as the harshest checkpoint would.
-    func maintain(_ hold: ArchiveHold?) {
+    func maintain(_ hold: ArchiveWALRetention?) {
         guard world.options.archives, server != nil, let log = directory?.log, var files = directory?.files
         else { return }
         let current = world.archive.number(of: world.wal.whole(log).end)

@@ -64,7 +64,7 @@ public final class Cluster {
     /// What the member is waiting for, in words.
     public func reason(_ member: MemberID) -> String? { node(member)?.decision.reason }
     /// What `matriarch explain` says there; nil when its agent does not run.
-    public func explanation(by member: MemberID) -> Explanation? {
+    public func explanation(by member: MemberID) -> ClusterExplanation? {
         machine(member).agent.node?.explanation(at: machine(member).now)
     }
     public func isPostgresAlive(_ member: MemberID) -> Bool { machine(member).postgres.isAlive }
@@ -97,7 +97,7 @@ public final class Cluster {
     public var lostWrites: Int { world.tally.lostWrites }
 
     /// Why a primary opened last, as its own event says.
-    public var lastCause: EventRecord.Cause? { world.tally.lastCause }
+    public var lastCause: EventRecord.TakeoverCause? { world.tally.lastCause }
 
     /// How often a data directory was cloned, and how often it was rewound.
     public var clones: Int { world.tally.clones }

@@ -54,7 +54,7 @@ enum Describe {
         }
     }
 
-    private static func sent(_ envelope: Envelope, _ destination: Destination) -> String {
+    private static func sent(_ envelope: PeerMessage, _ destination: MessageDestination) -> String {
         switch destination {
         case .member(let member): "send \(body(envelope.body)) to \(member)"
         case .channel: "answer \(body(envelope.body))"
@@ -77,7 +77,7 @@ enum Describe {
             + " frozen \(state.data.frozenTerm)"
     }
 
-    private static func isRoutine(_ body: Envelope.Body) -> Bool {
+    private static func isRoutine(_ body: PeerMessage.Body) -> Bool {
         switch body {
         case .consensus(.append(let append)): append.entry == nil
         case .consensus(.appendAnswer), .founder: true
@@ -85,7 +85,7 @@ enum Describe {
         }
     }
 
-    static func body(_ body: Envelope.Body) -> String {
+    static func body(_ body: PeerMessage.Body) -> String {
         switch body {
         case .consensus(let message): self.message(message)
         case .freeze(let term): "freeze \(term)"
@@ -129,7 +129,7 @@ enum Describe {
         }
     }
 
-    static func order(_ order: PostgresOrder) -> String {
+    static func order(_ order: PostgresOperation) -> String {
         switch order {
         case .initialize(let attempt, _): "initialize, attempt \(attempt)"
         case .startStandby: "start standby"

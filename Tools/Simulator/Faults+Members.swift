@@ -1,8 +1,8 @@
 import Consensus
 import Supervision
 
-extension Consent {
-    static let simulated = Consent(by: "somebody", at: 0)
+extension DataLossConsent {
+    static let simulated = DataLossConsent(by: "somebody", at: 0)
 }
 
 /// What operators and clouds do to the members: removal, votes, machines that are replaced or get another
@@ -89,7 +89,7 @@ extension Faults {
             change.leaseMilliseconds = leases.randomElement(using: &random)?.milliseconds
         }
         if random.chance(0.5) {
-            let modes: [Durability.Mode] = [.off, .automatic, .quorum, .quorumStrict]
+            let modes: [SyncQuorum.Mode] = [.off, .automatic, .quorum, .quorumStrict]
             change.mode = modes.randomElement(using: &random)
         }
         return change

@@ -55,7 +55,7 @@ final class Guardian {
         var report = GuardReport(
             epoch: epoch, deadline: deadline, highestDisarmed: highestDisarmed,
             isPostgresAlive: machine.postgres.isAlive, lastExit: lastExit)
-        report.isDoomed = machine.postgres.isStuck && world.options.guardsTellDoom
+        report.isKillPending = machine.postgres.isStuck && world.options.guardsTellDoom
         (report.suspensionEnd, report.isSuspended) = (suspensionEnd, isSuspended)
         return report
     }

@@ -68,7 +68,7 @@ final class Machine {
     }
     var now: Instant { clock.instant(at: world.now) }
     /// Counts from the next start of the agent.
-    func setSource(_ login: SourceLogin?) { settings.source = login }
+    func setSource(_ login: SourceConnectionSettings?) { settings.source = login }
 
     func isIn(_ region: String) -> Bool { settings.member.region == region }
 

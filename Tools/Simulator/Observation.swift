@@ -3,11 +3,11 @@ import Supervision
 
 /// An envelope under way: everyone who handles it, and every judge, looks at the same one.
 final class Letter {
-    let envelope: Envelope
+    let envelope: PeerMessage
 
-    init(_ envelope: Envelope) { self.envelope = envelope }
+    init(_ envelope: PeerMessage) { self.envelope = envelope }
 
-    var body: Envelope.Body { envelope.body }
+    var body: PeerMessage.Body { envelope.body }
 }
 
 /// What can be seen of the cluster from outside, as it happens.
@@ -22,10 +22,10 @@ enum Observation {
     case guardArmed(Machine, Term)
     case suspended(Machine)
     case woken(Machine, Term)
-    case ordered(Machine, PostgresOrder)
-    case orderedProxies(Machine, MoveOrder)
+    case ordered(Machine, PostgresOperation)
+    case orderedProxies(Machine, SessionMoveCommand)
     /// The first byte is about to be changed.
-    case rewinding(Machine, from: Machine, Divergence)
+    case rewinding(Machine, from: Machine, WALDivergence)
     case promoted(Machine, from: Log, to: Log)
     /// Two servers wrote different records after the same one, on one timeline.
     case forkedTimeline(Machine)

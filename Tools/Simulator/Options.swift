@@ -107,7 +107,7 @@ public struct Options: Hashable, Sendable {
     /// How many timeline numbers the promotion of a site leaves out. With none, as in release 0.5 and in
     /// plain PostgreSQL, two sites often take the same number.
     public var timelineGap: Timeline = 10
-    public var synchronousMode = Durability.Mode.off
+    public var synchronousMode = SyncQuorum.Mode.off
     public var syncDrop: Duration = .seconds(3)
     /// Whether the standbys of the other region count for commits too.
     public var countsFarCopies = false
@@ -297,7 +297,7 @@ extension Options {
 
     private mutating func drawDurability(seed: UInt64) {
         var random = SeededRandom(seed: seed ^ 0x5155_4F52_554D)
-        let modes: [Durability.Mode] = [.off, .automatic, .automatic, .quorum, .quorum, .quorumStrict]
+        let modes: [SyncQuorum.Mode] = [.off, .automatic, .automatic, .quorum, .quorum, .quorumStrict]
         synchronousMode = modes.randomElement(using: &random) ?? .automatic
         syncDrop = .seconds([1, 3, 10].randomElement(using: &random) ?? 3)
     }

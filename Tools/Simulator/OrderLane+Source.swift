@@ -11,12 +11,12 @@ struct SourceRun {
 
 /// How an agent asks the hosts of another site.
 extension OrderLane {
-    func survey(_ plan: SourceSurvey) -> SourceView {
-        var view = SourceView()
+    func survey(_ plan: SourceProbeRequest) -> SourceClusterStatus {
+        var view = SourceClusterStatus()
         let own =
             postgres.server?.phase == .standby && plan.purpose == .following ? postgres.directory?.log : nil
         (view.own, view.ownForks) = (own.map(world.wal.position), own.map(world.wal.forks) ?? [])
-        func rank(_ server: SourceView.Server) -> (Int, Timeline, LSN) {
+        func rank(_ server: SourceClusterStatus.SourceServer) -> (Int, Timeline, LSN) {
             (server.isPrimary ? 1 : 0, server.position.timeline, server.position.lsn)
         }
         view.server = plan.hosts.compactMap { ask($0, &view) }.max { rank($0) < rank($1) }
@@ -46,7 +46,7 @@ extension OrderLane {
         return compare(plan.own, with: host)
     }
 
-    private func compare(_ end: Position, with host: Machine) -> WALComparison? {
+    private func compare(_ end: WALPosition, with host: Machine) -> WALComparison? {
         guard let mine = postgres.directory?.log, let theirs = host.postgres.directory?.log else {
             return nil
         }
@@ -60,7 +60,9 @@ extension OrderLane {
     }
 
     /// - Returns: nil when the host does not answer. The view gets a doubt unless it refuses connections.
-    private func ask(_ upstream: Upstream, _ view: inout SourceView) -> SourceView.Server? {
+    private func ask(_ upstream: Upstream, _ view: inout SourceClusterStatus) -> SourceClusterStatus
+        .SourceServer?
+    {
         guard let host = world.machine(at: upstream.address) else { return nil }
         guard world.network.connects(machine.index, host.index, .replication), host.hardware.isRunning,
             !host.postgres.postmaster.isPaused
@@ -74,7 +76,7 @@ extension OrderLane {
             view.doubts.append("the database system is starting or shutting down")
             return nil
         }
-        var server = SourceView.Server(
+        var server = SourceClusterStatus.SourceServer(
             host: .init(address: upstream.address, port: upstream.port),
             systemIdentifier: theirs.systemIdentifier, position: host.postgres.position,
             isPrimary: host.postgres.isWritable)

@@ -3,7 +3,7 @@ import Supervision
 
 /// What a major upgrade has left beside one machine's data directory.
 struct UpgradeFiles {
-    var stage: UpgradeStage
+    var stage: UpgradeFileState
     var newData: PostgresModel.Directory?
     /// On the primary: the old data's WAL at the clean stop, which a standby must have exactly.
     var stoppedAt: Log?
@@ -12,7 +12,7 @@ struct UpgradeFiles {
 /// The steps of a major upgrade. New data continues the old WAL as a branch, so that the checkers can tell
 /// which writes it holds.
 extension OrderLane {
-    func upgrade(_ plan: UpgradePlan, _ job: JobID, _ done: @escaping Done) {
+    func upgrade(_ plan: UpgradeStepPlan, _ job: JobID, _ done: @escaping Done) {
         let files = postgres.upgrade?.stage.id == plan.id ? postgres.upgrade : nil
         let takes = Duration.milliseconds(5) + world.random.duration(upTo: .milliseconds(600))
         switch plan.step {
@@ -42,7 +42,7 @@ extension OrderLane {
         }
     }
 
-    private func begin(_ plan: UpgradePlan) {
+    private func begin(_ plan: UpgradeStepPlan) {
         postgres.upgrade = UpgradeFiles(stage: .init(id: plan.id, major: plan.programs.major, step: .begun))
     }
 
@@ -70,7 +70,7 @@ extension OrderLane {
         }
     }
 
-    private func relink(_ plan: UpgradePlan, from member: MemberID) -> PostgresOutcome.Result {
+    private func relink(_ plan: UpgradeStepPlan, from member: MemberID) -> PostgresOutcome.Result {
         guard let source = world.machine(member), source.agent.process.isRunning,
             world.network.connects(machine.index, source.index, .replication),
             let theirs = source.postgres.upgrade, theirs.stage.id == plan.id, var new = theirs.newData

@@ -6,7 +6,7 @@ import Supervision
 final class OrderLane {
     unowned let machine: Machine
     private let tell: (JobID, PostgresOutcome) -> Void
-    private var waiting: [(job: JobID, order: PostgresOrder)] = []
+    private var waiting: [(job: JobID, order: PostgresOperation)] = []
     private var current: JobID?
     var isCloning = false
     private var checkpointTime: Duration?
@@ -28,7 +28,7 @@ final class OrderLane {
     var world: World { machine.world }
     var postgres: PostgresModel { machine.postgres }
 
-    func give(_ order: PostgresOrder, as job: JobID) {
+    func give(_ order: PostgresOperation, as job: JobID) {
         invariant(
             waiting.count + background.count < OrderLane.limit, "\(machine.id) gives orders without end")
         world.note(machine, "order \(job): \(Describe.order(order))")
@@ -55,7 +55,7 @@ final class OrderLane {
         begin(order, job)
     }
 
-    private func begin(_ order: PostgresOrder, _ job: JobID) {
+    private func begin(_ order: PostgresOperation, _ job: JobID) {
         guard world.options.orderFailures > 0, world.troubles,
             world.random.chance(world.options.orderFailures)
         else { return run(order, job) }
@@ -67,7 +67,7 @@ final class OrderLane {
         run(order, job, failing: true)
     }
 
-    private func run(_ order: PostgresOrder, _ job: JobID, failing: Bool = false) {
+    private func run(_ order: PostgresOperation, _ job: JobID, failing: Bool = false) {
         let done: (PostgresOutcome.Result) -> Void = { [self] result in
             finish(job, failing ? .failed("injected: its end was not seen") : result)
         }
@@ -113,7 +113,7 @@ final class OrderLane {
 
     private func finish(
         _ job: JobID, _ result: PostgresOutcome.Result, archive: ArchiveOutcome? = nil,
-        source: SourceView? = nil, comparison: WALComparison? = nil
+        source: SourceClusterStatus? = nil, comparison: WALComparison? = nil
     ) {
         if current == job { current = nil }
         background.removeAll { $0 == job }
@@ -124,7 +124,7 @@ final class OrderLane {
 
     private func report(
         _ job: JobID, _ result: PostgresOutcome.Result, archive: ArchiveOutcome? = nil,
-        source: SourceView? = nil, comparison: WALComparison? = nil
+        source: SourceClusterStatus? = nil, comparison: WALComparison? = nil
     ) {
         world.note(machine, "order \(job) ends: \(Describe.result(result))")
         var outcome = PostgresOutcome(result: result, report: postgres.report())
@@ -145,7 +145,7 @@ final class OrderLane {
         .milliseconds(least) + world.random.duration(upTo: .milliseconds(most - least))
     }
 
-    private func longest(_ step: ClientStep) -> Duration {
+    private func longest(_ step: ClientDrainStep) -> Duration {
         switch step {
         case .count: .milliseconds(20)
         case .endIdle: .milliseconds(3 * world.options.idleSessions)
@@ -229,7 +229,8 @@ final class OrderLane {
             postgres.closeGate()
             if postgres.replayLeft > .zero { return done(.done) }
             waitUp(
-                .seconds(20), until: { [self] in postgres.report().settled != nil || postgres.server == nil }
+                .seconds(20),
+                until: { [self] in postgres.report().finalWALPosition != nil || postgres.server == nil }
             ) {
                 reached in
                 done(reached ? .done : .failed("recovery has not come to the end of the local log"))
@@ -309,7 +310,7 @@ final class OrderLane {
     }
 
     private func checkpoint(
-        _ job: JobID, repeats: Bool, after rounds: CheckpointRounds = CheckpointRounds(),
+        _ job: JobID, repeats: Bool, after rounds: CheckpointRepeatPolicy = CheckpointRepeatPolicy(),
         _ done: @escaping Done
     ) {
         let (began, length) = (world.now, postgres.beginCheckpoint())

@@ -62,12 +62,12 @@ extension PostgresModel {
         (report.replayed, report.hasBacklog) = (replayed, server.receiver == nil)
         (report.hasReplayedAll, report.begunRecordEnd) = (false, nil)
         guard !server.hasReceived else { return }
-        (report.position, report.settled) = (
+        (report.position, report.finalWALPosition) = (
             world.wal.position(of: world.wal.prefix(of: log, upTo: replayed)), nil
         )
         guard report.gate == .closed else { return }
         // Old bytes in a recycled page now and then look like a record.
         let excess: UInt64 = whole.lsn.bytes.isMultiple(of: 16) && world.options.faultInterval != nil ? 64 : 0
-        report.endInFiles = Position(timeline: whole.timeline, lsn: LSN(whole.lsn.bytes + excess))
+        report.endInFiles = WALPosition(timeline: whole.timeline, lsn: LSN(whole.lsn.bytes + excess))
     }
 }

@@ -349,8 +349,8 @@ final class PostgresModel {
 
     // MARK: what the agent sees
 
-    var position: Position {
-        directory.map { world.wal.position(of: $0.log) } ?? Position(timeline: 0, lsn: .zero)
+    var position: WALPosition {
+        directory.map { world.wal.position(of: $0.log) } ?? WALPosition(timeline: 0, lsn: .zero)
     }
 
     func report() -> PostgresReport {
@@ -369,8 +369,8 @@ final class PostgresModel {
             // timeline began.
             let isKnown = directory.stoppedCleanly && !isDying && !directory.hasStandbySignal
             let start = world.wal.branches[directory.log.branch].start
-            report.position = isKnown ? position : Position(timeline: position.timeline, lsn: start)
-            report.settled = isKnown ? position : nil
+            report.position = isKnown ? position : WALPosition(timeline: position.timeline, lsn: start)
+            report.finalWALPosition = isKnown ? position : nil
             if directory.isAdopted { report.adoptedHistory = world.wal.forks(leadingTo: directory.log) }
             return report
         }
@@ -381,7 +381,7 @@ final class PostgresModel {
         report.position = server.hasReceived || server.phase == .primary ? position : whole
         report.replayed = whole.lsn
         if server.phase == .standby, !server.isGateOpen, server.receiver == nil {
-            report.settled = report.position
+            report.finalWALPosition = report.position
             report.hasReplayedAll = true
             if whole != position { report.begunRecordEnd = position.lsn }
         }

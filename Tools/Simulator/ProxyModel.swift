@@ -46,12 +46,12 @@ final class ProxyModel {
         (server, hold, isSealed) = ((primary, life, epoch), nil, false)
     }
 
-    func take(_ order: MoveOrder, _ answer: @escaping (MoveAnswer) -> Void) {
+    func take(_ order: SessionMoveCommand, _ answer: @escaping (SessionMoveReply) -> Void) {
         func reply(after time: Duration, unread: Int = 0) {
             world.schedule.add(after: min(time, order.timeout), for: machine.hardware) { [self] in
                 let isHeld = hold != nil
                 answer(
-                    MoveAnswer(
+                    SessionMoveReply(
                         machine.id, busy: isHeld && isBusy ? 1 : 0, groups: isHeld && hasListener ? 1 : 0,
                         unread: unread))
             }
@@ -79,10 +79,10 @@ final class ProxyModel {
 
 extension Agent {
     /// As the daemon does: each member's agent asks its proxy, and what is lost on the way is not repeated.
-    func orderProxies(_ order: MoveOrder) {
+    func orderProxies(_ order: SessionMoveCommand) {
         let world = machine.world
         world.observe(.orderedProxies(machine, order))
-        var answers: [MoveAnswer]? = []
+        var answers: [SessionMoveReply]? = []
         func conclude() { if let all = answers.take() { feed(.proxiesAnswered(order.number, all)) } }
         func send(from: Machine, to: Machine, _ arrived: @escaping () -> Void) {
             if world.network.isCut(from.index, to.index, .agents) || !from.agent.process.isAlive { return }
@@ -102,6 +102,7 @@ extension Agent {
             }
         }
         world.schedule.add(
-            after: order.members.isEmpty ? .zero : order.timeout + MoveOrder.margin, for: process, conclude)
+            after: order.members.isEmpty ? .zero : order.timeout + SessionMoveCommand.margin, for: process,
+            conclude)
     }
 }

@@ -8,7 +8,7 @@ struct LinkKeys {
 
     let current: String
     private var former: String?
-    private var behind: [Instance] = []
+    private var behind: [StateDirectoryID] = []
 
     /// - Parameter document: the newest that the agent has accepted.
     init(file: String, _ document: ClusterDocument?) {
@@ -27,7 +27,7 @@ struct LinkKeys {
     }
 
     /// Whether a link comes about between this agent and another, whichever of them dials.
-    func meets(_ other: LinkKeys, own: Instance, theirs: Instance) -> Bool {
+    func meets(_ other: LinkKeys, own: StateDirectoryID, theirs: StateDirectoryID) -> Bool {
         current == other.current || former == other.current && behind.contains(theirs)
             || other.former == current && other.behind.contains(own)
     }

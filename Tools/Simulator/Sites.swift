@@ -18,11 +18,11 @@ extension World {
     }
 
     /// How the other site logs in at this one.
-    var login: SourceLogin {
+    var login: SourceConnectionSettings {
         let hosts = machines.filter { $0.settings.member.kind == .data }.map {
-            SourceLogin.Host(address: $0.address, port: $0.settings.member.postgresPort)
+            SourceConnectionSettings.Host(address: $0.address, port: $0.settings.member.postgresPort)
         }
-        return SourceLogin(hosts: hosts, role: "site", password: "s")
+        return SourceConnectionSettings(hosts: hosts, role: "site", password: "s")
     }
 
     /// The machine whose port 5432 is open, and whose Postgres acknowledges writes.

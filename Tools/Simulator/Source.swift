@@ -4,7 +4,7 @@ public import Supervision
 /// The source of a standby cluster: a primary on a machine without agent or guard, which takes any login.
 extension Machine {
     static let sourceName: MemberID = "source"
-    static let sourceLogin = SourceLogin(
+    static let sourceLogin = SourceConnectionSettings(
         hosts: [.init(address: "source.herd", port: 5432)], role: "replicator", password: "s")
 
     var isSource: Bool { id == Machine.sourceName }

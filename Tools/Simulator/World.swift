@@ -140,7 +140,7 @@ final class World {
         return settings
     }
 
-    func freshInstance(of id: MemberID) -> Instance {
+    func freshInstance(of id: MemberID) -> StateDirectoryID {
         "\(id.name)-\(String(random.next(), radix: 36))"
     }
 
@@ -157,7 +157,7 @@ final class World {
 
     /// Sends an envelope on a link of the sender's own, or as an answer on the link that the peer's agent
     /// opened in its life `channelLife`.
-    func transmit(_ envelope: Envelope, from: Machine, to: Machine, on channelLife: Int?) {
+    func transmit(_ envelope: PeerMessage, from: Machine, to: Machine, on channelLife: Int?) {
         // The link between two agents of one name is refused, which `Agent.meetNamesakes` models.
         guard from.id != to.id else { return }
         let letter = Letter(envelope)
@@ -219,7 +219,7 @@ final class World {
         /// Machines whose disk was put back to an older copy.
         var putBacks = 0
         /// Why a primary opened last, as its own event says.
-        var lastCause: EventRecord.Cause?
+        var lastCause: EventRecord.TakeoverCause?
         /// The events that tell of an alarm or of downtime.
         var told: [EventRecord] = []
     }
@@ -268,7 +268,7 @@ final class World {
             && document.members.allSatisfy { member in
                 guard member.id != machine.id else { return true }
                 guard let other = self.machine(member.id), other.agent.process.isRunning,
-                    let seen = other.agent.node?.witnessed(of: machine.id)
+                    let seen = other.agent.node?.highestSeenSequence(of: machine.id)
                 else { return false }
                 return !other.isRolledBack && seen >= machine.agent.durable.sequence
             }
@@ -279,10 +279,12 @@ final class World {
     func forgetRollbacks() {
         for machine in machines where machine.isRolledBack {
             let durable = machine.agent.durable
-            let began = machine.agent.node?.life.began ?? durable.sequence
+            let began = machine.agent.node?.stateSequence.began ?? durable.sequence
             let isRemembered = machines.contains { other in
                 guard other !== machine else { return false }
-                if let node = other.agent.node { return node.witnessed(of: machine.id) ?? 0 > began }
+                if let node = other.agent.node {
+                    return node.highestSeenSequence(of: machine.id) ?? 0 > began
+                }
                 return other.agent.durable.witnesses.contains {
                     $0.member == machine.id && $0.instance == durable.instance && $0.reached > began
                 }

@@ -101,7 +101,7 @@ final class WriteAheadLog {
 
     func timeline(of log: Log) -> Timeline { branches[log.branch].timeline }
 
-    func position(of log: Log) -> Position { Position(timeline: timeline(of: log), lsn: log.end) }
+    func position(of log: Log) -> WALPosition { WALPosition(timeline: timeline(of: log), lsn: log.end) }
 
     /// The branches that this WAL came by, newest first, each with the LSN up to which it holds them.
     func history(of log: Log) -> [Log] {

@@ -23,7 +23,7 @@ enum Disturbance: String, CaseIterable {
         let words =
             ["/usr/bin/python3", "-B", Self.program, rawValue, "\(Self.perSecond)"]
             + [endpoint.address, "\(endpoint.port)", file]
-        let outcome = Published<Result<String, any Error>?>(nil)
+        let outcome = SharedValue<Result<String, any Error>?>(nil)
         let thread = try Thread.start(name: "disturbance") {
             outcome.value = Result { try Tool.run(words, within: .seconds(300)) }
         }

@@ -3,7 +3,7 @@ public import Supervision
 /// Tracks broken backups: backups in which a restore test found missing or damaged files. pgBackRest keeps
 /// listing a backup whatever has happened to its files, so only a restore test can detect this.
 extension BackupCatalog {
-    /// The maximum number of broken backups that are listed in a `BackupRecord`.
+    /// The maximum number of broken backups that are listed in a `RepositorySummary`.
     private static let mostBroken = 64
 
     /// Whether the next backup must be a full one, because the last backup is broken and no backup may build
@@ -25,7 +25,7 @@ extension BackupCatalog {
 
     /// Updates which backups are marked as broken from the result of the last restore test. That result may
     /// not be recorded in the repository yet.
-    public mutating func take(_ test: BackupVerification?) {
+    public mutating func handleRestoreTestResult(_ test: BackupVerification?) {
         if let broken = test?.broken { return markBroken([broken]) }
         guard let restored = test?.backup, test?.failure == nil else { return }
         for index in backups.indices where needs(of: restored).contains(backups[index].label) {

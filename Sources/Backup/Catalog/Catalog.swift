@@ -58,18 +58,18 @@ public struct BackupCatalog: Hashable, Sendable {
     }
 
     /// A point to which the cluster can be restored, as a time and an LSN.
-    public struct Point: Hashable, Codable, Sendable {
+    public struct RestorablePoint: Hashable, Codable, Sendable {
         public var time: Int64
         public var lsn: LSN
     }
 
     /// A range of points to which the cluster can be restored. It begins at the end of a backup, and extends
     /// as far as the archived WAL has no gap.
-    public struct Span: Hashable, Codable, Sendable {
-        public var from: Point
+    public struct RestorableRange: Hashable, Codable, Sendable {
+        public var from: RestorablePoint
         /// The end LSN of the range's last WAL segment, and the time at which that segment was archived. The
         /// segment's last record and last commit are earlier than this point.
-        public var to: Point
+        public var to: RestorablePoint
         /// The timeline that a restore into this range uses as its recovery target timeline.
         public var timeline: Timeline
         /// The major version of Postgres; nil if the value was sent by an agent of release 0.3.
@@ -78,7 +78,7 @@ public struct BackupCatalog: Hashable, Sendable {
 
     /// A range of files that is missing from the WAL archive, so that WAL replay cannot get from the LSN
     /// `from` to the LSN `to`.
-    public struct Gap: Hashable, Codable, Sendable, CustomStringConvertible {
+    public struct WALArchiveGap: Hashable, Codable, Sendable, CustomStringConvertible {
         public var from: LSN
         /// The LSN at which the missing WAL ends. It equals `from` if the missing file is a timeline history
         /// file.
@@ -101,8 +101,8 @@ public struct BackupCatalog: Hashable, Sendable {
 
     /// A period during which the cluster had this catalog's system identifier. A major upgrade, or its
     /// rollback, starts a new period.
-    struct Period: Hashable, Sendable {
-        /// pgBackRest's sequence number for the period's archive directory (`CatalogInfo.Archive.number`).
+    struct SystemIdentifierPeriod: Hashable, Sendable {
+        /// pgBackRest's sequence number for the period's archive directory (`PgBackRestSystemInfo.Archive.number`).
         let number: Int
         /// The time at which the period's last WAL segment was archived.
         let end: Int64
@@ -110,9 +110,9 @@ public struct BackupCatalog: Hashable, Sendable {
 
     /// The backups, oldest first. `spans` and `gaps` are in the same order.
     public var backups: [Backup] = []
-    public var spans: [Span] = []
+    public var spans: [RestorableRange] = []
     /// The gaps in the archived WAL, from the start of the oldest backup onwards.
-    public var gaps: [Gap] = []
+    public var gaps: [WALArchiveGap] = []
     /// The type of a backup that was started after the newest completed one, and is still running or was
     /// interrupted; nil if there is no such backup.
     public var unfinished: Kind?
@@ -128,7 +128,7 @@ public struct BackupCatalog: Hashable, Sendable {
     public var foreignTimelines: [Timeline] = []
     /// The contents of Matriarch's own metadata file, which the primary writes into the repository; nil if
     /// the file is missing or unreadable.
-    public var note: RepositoryNote?
+    public var note: RepositoryMetadata?
     /// The reason why the metadata file (`note`) cannot be read; nil if there is no such error. Restores work
     /// without the file, and the primary writes it again.
     public var noteFailure: String?
@@ -137,16 +137,16 @@ public struct BackupCatalog: Hashable, Sendable {
     public var archive: String?
     /// Whether the major version has changed since the last backup, so that the next backup must be a full
     /// one.
-    public var beginsAnew = false
+    public var needsFullAfterVersionChange = false
     /// The catalogs for the cluster's other system identifiers (each major upgrade creates one), oldest
     /// first. The list is empty unless the caller asked for them.
     public var former: [BackupCatalog] = []
-    var periods: [Period] = []
+    var periods: [SystemIdentifierPeriod] = []
     /// Maps the label of each backup to the labels of the earlier backups whose files it needs.
     var references: [String: [String]] = [:]
     /// The missing files that could be copied from the cluster's other repository. Each element lists either
     /// one timeline history file or the segments of one short gap.
-    var lackedFiles: [[String]] = []
+    var copyableMissingFiles: [[String]] = []
 
     public init() {}
 
@@ -154,23 +154,23 @@ public struct BackupCatalog: Hashable, Sendable {
     public var newest: Backup? { backups.last(where: \.isRestorable) }
 
     /// The first gap that prevents WAL replay from the newest backup up to the present; nil if there is none.
-    public var openGap: Gap? {
+    public var openGap: WALArchiveGap? {
         guard let last = backups.last(where: \.isOnHistory) else { return nil }
         return gaps.first { $0.to > last.start }
     }
 
-    public func choice(forLSN lsn: LSN) -> (backup: Backup, span: Span)? {
+    public func choice(forLSN lsn: LSN) -> (backup: Backup, span: RestorableRange)? {
         guard let span = spans.last(where: { $0.from.lsn <= lsn && lsn <= $0.to.lsn }) else { return nil }
         return backups(in: span).last { $0.stop <= lsn }.map { ($0, span) }
     }
 
     /// The newest restorable backup, with the range that can be restored from it. That range does not reach
     /// the present if `openGap` is set.
-    public var latestChoice: (backup: Backup, span: Span)? {
+    public var latestChoice: (backup: Backup, span: RestorableRange)? {
         spans.last.flatMap { choice(forLSN: $0.to.lsn) }
     }
 
-    public func backups(in span: Span) -> [Backup] {
+    public func backups(in span: RestorableRange) -> [Backup] {
         backups.filter { $0.isRestorable && span.from.lsn <= $0.stop && $0.stop <= span.to.lsn }
     }
 }

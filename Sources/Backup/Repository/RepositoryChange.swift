@@ -23,7 +23,7 @@ public struct RepositoryChange: Hashable, Codable, Sendable {
     /// - Throws: An error that names the missing flag, if the resulting settings would be incomplete.
     public func applied(to present: BackupRepository?, stanza: String) throws(BackupError) -> BackupRepository
     {
-        typealias Name = BackupRepository.Name
+        typealias Name = BackupRepository.OptionName
         guard let location = location ?? present?.location else {
             throw BackupError("--repository is missing: give a directory or s3://BUCKET/PREFIX")
         }
@@ -72,8 +72,8 @@ public struct RepositoryChange: Hashable, Codable, Sendable {
     /// directory.
     public var withoutS3Flags: RepositoryChange {
         var rest = self
-        rest.options.removeAll { !BackupRepository.Name.ofCipher.contains($0.name) }
-        rest.secrets.removeAll { !BackupRepository.Name.ofCipher.contains($0.name) }
+        rest.options.removeAll { !BackupRepository.OptionName.ofCipher.contains($0.name) }
+        rest.secrets.removeAll { !BackupRepository.OptionName.ofCipher.contains($0.name) }
         rest.certificateAuthority = nil
         return rest
     }

@@ -89,7 +89,7 @@ public struct Restore {
             if purpose != .cluster { try RestoredCopy(instance).dropAgentSettings() }
             try Files.replaceDurably(workDirectory + "/copied", Array(name.utf8))
         }
-        let settings = RestoredSettings(instance: instance)
+        let settings = RestoredSettingsAdjuster(instance: instance)
         // The notes are collected in a file, so that settings which an earlier, failed run changed are
         // reported too.
         let (notes, changes) = (workDirectory + "/notes", try settings.fit())
@@ -109,8 +109,8 @@ public struct Restore {
 
     /// Gives a new cluster the latest access rules (pg_hba.conf and pg_ident.conf) of the original cluster.
     /// The rules in the repository's `note` may be newer than those in the backup.
-    public func keepRules(of note: RepositoryNote) throws {
-        try CopySettings(copy: instance).replaceRules(by: note.access)
+    public func keepRules(of note: RepositoryMetadata) throws {
+        try DataDirectoryCopySettings(copy: instance).replaceRules(by: note.access)
     }
 
     /// Removes the temporary files of a restore that has succeeded.
@@ -137,7 +137,7 @@ public struct Restore {
         onProgress(RestoreProgress(phase: .copying, bytes: 0, totalBytes: total))
         do {
             try tool.run(arguments, within: nil, isWanted: isWanted) { line in
-                guard let share = PgBackRest.restoredShare(in: line) else { return }
+                guard let share = PgBackRest.restoreProgressFraction(in: line) else { return }
                 let bytes = UInt64(Double(total) * share)
                 onProgress(RestoreProgress(phase: .copying, bytes: bytes, totalBytes: total))
             }

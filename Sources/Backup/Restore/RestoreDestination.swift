@@ -61,7 +61,7 @@ public struct RestoreDestination {
     }
 
     /// Removes the empty directories that `make` created below the path `existing`.
-    public func unmake(below existing: String) throws {
+    public func removeCreatedDirectories(below existing: String) throws {
         var part = path
         while part != existing, part != "/" {
             if Files.exists(part) { try system("rmdir", part) { rmdir(part) } }

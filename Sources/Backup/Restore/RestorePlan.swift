@@ -12,7 +12,7 @@ public enum RestoreTarget: Hashable, Sendable {
 /// The plan for one restore: which backup to restore, and how far to replay WAL on top of it.
 public struct RestorePlan: Hashable, Sendable {
     /// The point at which WAL replay must stop.
-    public enum Goal: Hashable, Sendable, CustomStringConvertible {
+    public enum ReplayStopPoint: Hashable, Sendable, CustomStringConvertible {
         /// Replay stops before the first commit after this time.
         case time(RestoreTime)
         /// Replay stops before the first WAL record at or after this LSN.
@@ -32,7 +32,7 @@ public struct RestorePlan: Hashable, Sendable {
 
     public let backup: String
     public let bytes: UInt64
-    public internal(set) var goal: Goal
+    public internal(set) var goal: ReplayStopPoint
     public let timeline: Timeline
     /// The LSN at which WAL replay starts. `end` is the LSN at which replay ends, or an upper bound for that
     /// LSN if the target is a time.
@@ -61,8 +61,8 @@ public struct RestorePlan: Hashable, Sendable {
             let why = catalog.gaps.last.map { "\($0)" } ?? "take a backup with `matriarch backup create`"
             throw BackupError("\(source.location) has no backup that can be restored: \(why)")
         }
-        let chooser = Chooser(catalog: catalog, mark: source.mark, last: latest.span)
-        let choice: Chooser.Choice
+        let chooser = RestoreBackupSelector(catalog: catalog, mark: source.mark, last: latest.span)
+        let choice: RestoreBackupSelector.Choice
         switch target {
         case .time(let time):
             (choice, goal) = (try chooser.choice(for: time), .time(time))
@@ -89,7 +89,7 @@ public struct RestorePlan: Hashable, Sendable {
         (timeline, consistentAt) = (choice.span.timeline, RestoreTime(seconds: taken.ended))
         if nearest.isBroken == true {
             damage =
-                BackupRecord.text(ofBroken: nearest.label)
+                RepositorySummary.text(ofBroken: nearest.label)
                 + (sound == nil
                     ? ", and no earlier backup can reach the restore target"
                     : ", so \(backup) is restored instead")
@@ -107,12 +107,12 @@ public struct RestorePlan: Hashable, Sendable {
 }
 
 /// Finds the backup and the range of archived WAL from which a given time or LSN can be restored.
-private struct Chooser {
-    typealias Choice = (backup: BackupCatalog.Backup, span: BackupCatalog.Span)
+private struct RestoreBackupSelector {
+    typealias Choice = (backup: BackupCatalog.Backup, span: BackupCatalog.RestorableRange)
 
     let catalog: BackupCatalog
-    let mark: RestoreMark?
-    let last: BackupCatalog.Span
+    let mark: CurrentRestorePoint?
+    let last: BackupCatalog.RestorableRange
 
     /// Returns the backup to use for a restore to the primary's current WAL position (`mark`). Returns nil if
     /// no primary has reported a position and the archive has no gap. Throws if the present cannot be
@@ -159,7 +159,7 @@ private struct Chooser {
         throw refusal("\(time)", nearest: nearest?.1 ?? end(of: last))
     }
 
-    private func lastTime(of span: BackupCatalog.Span) -> RestoreTime {
+    private func lastTime(of span: BackupCatalog.RestorableRange) -> RestoreTime {
         if let mark, (span.from.lsn..<span.to.lsn).contains(mark.lsn) {
             return RestoreTime(microseconds: mark.time)
         }
@@ -167,7 +167,7 @@ private struct Chooser {
         return RestoreTime(seconds: span.to.time + 1)
     }
 
-    private func end(of span: BackupCatalog.Span) -> String {
+    private func end(of span: BackupCatalog.RestorableRange) -> String {
         "--to-lsn \(span.to.lsn), archived at \(RestoreTime(seconds: span.to.time))"
     }
 

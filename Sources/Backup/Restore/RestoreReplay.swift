@@ -42,15 +42,15 @@ struct RestoreReplay {
         /// failure.
         private(set) var tablespaceRecord: LSN?
 
-        mutating func take(_ bytes: ArraySlice<UInt8>) {
+        mutating func handleOutput(_ bytes: ArraySlice<UInt8>) {
             self.bytes += bytes
             if self.bytes.count > 2 * mostLogBytes { self.bytes.removeFirst(self.bytes.count - mostLogBytes) }
-            for line in splitter.lines(after: bytes) { take(line: line) }
+            for line in splitter.lines(after: bytes) { handleOutput(line: line) }
         }
 
         func says(_ words: String) -> Bool { errors.contains { $0.contains(words) } }
 
-        private mutating func take(line: String) {
+        private mutating func handleOutput(line: String) {
             if let match = line.prefixMatch(of: #/LOG:  restored log file "[0-9A-F]{8}([0-9A-F]{16})"/#) {
                 segment = max(segment, String(match.1))
             } else if line.hasPrefix("LOG:  recovery stopping ") {
@@ -100,7 +100,7 @@ struct RestoreReplay {
                         + "target, \(time)")
             } else {
                 try RestoreTablespaces.unlock(in: instance.dataDirectory)
-                try judge(log, exit, control)
+                try checkTargetReached(log, exit, control)
                 return try tablespaces.removeDropped()
             }
         }
@@ -110,8 +110,8 @@ struct RestoreReplay {
     /// out of order, or if this could not be checked. Returns nil otherwise. Call this method after `run`.
     func earlyStop(after lastCommit: RestoreTime?, _ isWanted: () -> Bool) -> String? {
         guard case .time(let target) = plan.goal else { return nil }
-        var order = CommitOrder(target: target, lastRestored: lastCommit ?? plan.consistentAt)
-        do { try UnrestoredWAL(restore).read(into: &order, isWanted) } catch {
+        var order = MissedCommitDetector(target: target, lastRestored: lastCommit ?? plan.consistentAt)
+        do { try UnrestoredWALReader(restore).read(into: &order, isWanted) } catch {
             return order.warning
                 ?? "could not verify that all transactions up to the target time were restored. Check that "
                 + "the restored data has the last changes that you expect. Verification failed with: \(error)"
@@ -133,7 +133,7 @@ struct RestoreReplay {
         _ control: ControlData, _ isWanted: () -> Bool, _ onProgress: (RestoreProgress) -> Void
     ) throws -> (ServerLog, ChildProcess.Exit?) {
         let arguments = ["-D", instance.dataDirectory] + ManagedSettings.asArguments(settings(control))
-        let server = try PrivateServer.start(instance, arguments, keeping: 1 << 12)
+        let server = try TemporaryPostgresServer.start(instance, arguments, keeping: 1 << 12)
         var (log, isStopping) = (ServerLog(), false)
         // A cancelled restore sends only SIGQUIT. The postmaster itself then kills any child process that has
         // not exited within a few seconds.
@@ -151,7 +151,7 @@ struct RestoreReplay {
                     totalBytes: plan.start.behind(plan.end)))
             return isWanted()
         } onOutput: {
-            log.take($1)
+            log.handleOutput($1)
         }
         try RestorePrefetch(restore: restore).end()
         guard let exit else { throw BackupError("the restore was stopped") }
@@ -168,7 +168,9 @@ struct RestoreReplay {
     ///
     /// Postgres treats a segment that it cannot fetch as the end of the archive. So only the check for the
     /// target can distinguish a gap in the WAL from success.
-    private func judge(_ log: ServerLog, _ exit: ChildProcess.Exit?, _ control: ControlData) throws {
+    private func checkTargetReached(_ log: ServerLog, _ exit: ChildProcess.Exit?, _ control: ControlData)
+        throws
+    {
         let read = Self.end(of: log, control)
         var isReached = log.hasStoppedAtTarget
         if case .endOfArchive(let end) = plan.goal { isReached = (read ?? .zero) >= end }
@@ -205,14 +207,14 @@ struct RestoreReplay {
             ("recovery_target_timeline", plan.timeline <= control.timeline ? "current" : "\(plan.timeline)"),
         ]
         let reserved = instance.version.major >= 16 ? [("reserved_connections", "0")] : []
-        return RestoredCopy(instance).isolation + PrivateServer.messages + own + reserved + target
+        return RestoredCopy(instance).isolation + TemporaryPostgresServer.messages + own + reserved + target
     }
 
     /// The `recovery_target…` parameters for the plan. The unused targets are cleared first and the real
     /// target comes last, because Postgres refuses to set any target, even an empty one, after another is
     /// set.
     private var target: [(String, String)] {
-        let none = PrivateServer.noRecoveryTarget
+        let none = TemporaryPostgresServer.noRecoveryTarget
         return switch plan.goal {
         case .time(let time):
             none + [("recovery_target_inclusive", "on"), ("recovery_target_time", "\(time)")]

@@ -8,17 +8,17 @@ public struct RestoreSource: Hashable, Codable, Sendable {
     public var stanza: String
     /// Whether this is the cluster's first or second repository; nil if the value comes from an agent of
     /// release 0.3.
-    public var rank: RepositoryRank?
+    public var rank: RepositoryOrdinal?
     /// The location of the cluster's other repository. It is nil if the cluster has only one, or if the
     /// operator chose a repository with `--from`.
     public var otherLocation: String?
     /// The primary's current WAL position and time; nil if no primary has reported them.
-    public var mark: RestoreMark?
+    public var mark: CurrentRestorePoint?
     /// The reason why the primary has not reported its current WAL position (`mark`).
     public var whyNoMark: String?
     private var systemIdentifier: UInt64?
     /// Each earlier timeline of the cluster, with the LSN at which the cluster switched away from it.
-    private var forks: [Position] = []
+    private var forks: [WALPosition] = []
     /// The cluster's current timeline; nil if the restore runs without a cluster.
     private var timeline: Timeline?
     /// The system identifiers that the cluster has had across major upgrades; nil if the value comes from an
@@ -45,10 +45,11 @@ public struct RestoreSource: Hashable, Codable, Sendable {
 
     public init(_ repository: BackupRepository, of document: ClusterDocument?) {
         (location, stanza) = (repository.location, repository.stanza)
-        guard let cluster = document.flatMap({ BackupCatalog.Cluster($0, archived: nil) }) else { return }
+        guard let cluster = document.flatMap({ BackupCatalog.ClusterHistoryContext($0, archived: nil) })
+        else { return }
         (systemIdentifier, timeline, systems) = (cluster.systemIdentifier, cluster.timeline, cluster.systems)
         programs = document?.upgrade.map { PostgresPrograms(major: $0.to, directory: $0.programs) }
-        forks = cluster.branches.map { Position(timeline: $0.timeline, lsn: $0.left) }
+        forks = cluster.branches.map { WALPosition(timeline: $0.timeline, lsn: $0.left) }
     }
 
     /// A copy of this value that reads from the repository at `otherLocation` instead; nil if `otherLocation`
@@ -83,7 +84,7 @@ public struct RestoreSource: Hashable, Codable, Sendable {
         to target: RestoreTarget, major: Int? = nil, programsIn directory: String? = nil, by tool: PgBackRest,
         isTest: Bool = false, isWanted: @escaping () -> Bool
     ) throws -> (plan: RestorePlan, tool: PgBackRest, catalog: BackupCatalog) {
-        var cluster = timeline.map { BackupCatalog.Cluster(systemIdentifier, $0, forks) }
+        var cluster = timeline.map { BackupCatalog.ClusterHistoryContext(systemIdentifier, $0, forks) }
         cluster?.systems = systems ?? []
         let all = try BackupCatalog.read(tool, cluster: cluster, withFormer: true, isWanted: isWanted)
         var catalog = try all.version(for: target, major: major)
@@ -104,8 +105,8 @@ public struct RestoreSource: Hashable, Codable, Sendable {
     }
 }
 
-extension BackupCatalog.Cluster {
-    fileprivate init(_ systemIdentifier: UInt64?, _ timeline: Timeline, _ forks: [Position]) {
+extension BackupCatalog.ClusterHistoryContext {
+    fileprivate init(_ systemIdentifier: UInt64?, _ timeline: Timeline, _ forks: [WALPosition]) {
         (self.systemIdentifier, self.timeline, archived) = (systemIdentifier, timeline, nil)
         branches = forks.map { .init(timeline: $0.timeline, left: $0.lsn) }
     }

@@ -117,8 +117,8 @@ struct RestoreTablespaces {
         var (position, left) = (start, count)
         var pieces: [(path: String, offset: UInt64, count: Int)] = []
         while left > 0 {
-            position = WALPages(segmentBytes: segmentBytes).start(ofRecordAfter: position)
-            let size = min(left, Int(WALPages.pageBytes - position.bytes % WALPages.pageBytes))
+            position = WALPageLayout(segmentBytes: segmentBytes).start(ofRecordAfter: position)
+            let size = min(left, Int(WALPageLayout.pageBytes - position.bytes % WALPageLayout.pageBytes))
             pieces.append((try privateCopy(ofSegmentAt: position), position.bytes % segmentBytes, size))
             (position, left) = (LSN(position.bytes + UInt64(size)), left - size)
         }

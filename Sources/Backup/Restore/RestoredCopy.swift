@@ -27,7 +27,7 @@ public struct RestoredCopy {
         // Each subscription needs a replication origin to track its progress, including subscriptions that
         // were created after the backup.
         let origins = instance.version.major < 18 ? "max_replication_slots" : "max_active_replication_origins"
-        return always + [(origins, "1000")] + PrivateServer.ownStatistics(on: instance.version)
+        return always + [(origins, "1000")] + TemporaryPostgresServer.ownStatistics(on: instance.version)
     }
 
     public var logFile: String { instance.data("server.log") }
@@ -71,7 +71,9 @@ public struct RestoredCopy {
         try Files.replace(logFile, "")
         // The data directory is passed in PGDATA instead of as an argument, because pg_ctl passes its
         // arguments through a shell and saves them for a later restart.
-        let environment = PrivateServer.environment.merging(["PGDATA": instance.dataDirectory]) { $1 }
+        let environment = TemporaryPostgresServer.environment.merging(["PGDATA": instance.dataDirectory]) {
+            $1
+        }
         let starter = try ChildProcess.spawn(
             executable: controlProgram,
             arguments: ["start", "-s", "-t", "600", "-l", "server.log"],

@@ -4,7 +4,7 @@ public import Supervision
 
 /// One member of the cluster, as a row of `matriarch member list`. The row leaves out the member's passwords,
 /// which stay in the cluster document (the state that all agents share).
-public struct MemberLine: Codable, Hashable, Sendable {
+public struct MemberListRow: Codable, Hashable, Sendable {
     public var name: String
     public var address: String
     public var region: String
@@ -36,7 +36,7 @@ public struct LoggedEvent: Codable, Hashable, Sendable {
     public var text: String
     public var rule: String?
     public var phases: [EventRecord.Phase]
-    public var cause: EventRecord.Cause?
+    public var cause: EventRecord.TakeoverCause?
     public var former: String?
     public var downtime: Outage?
     /// The alarm that this event raises or clears, or nil if the event belongs to no alarm. See

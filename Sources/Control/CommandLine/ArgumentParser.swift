@@ -2,7 +2,7 @@ internal import Config
 
 /// A parsed and valid command line of `matriarch`: the command to run, and its arguments.
 public struct Invocation: Equatable, Sendable {
-    public let entry: CommandEntry
+    public let entry: CommandDefinition
     /// The command name that the user typed. This is either the name of `entry` or one of its aliases.
     public let typedName: String
     /// The values of the command's flags and operand, except for `--config` and `--help`.
@@ -14,7 +14,7 @@ public struct Invocation: Equatable, Sendable {
     public var rest: [String] = []
     /// What a patronictl or repmgr command line assumes about the cluster, such as the cluster's name. The
     /// value is empty if the user typed a native Matriarch command.
-    public var assumptions = Assumptions()
+    public var assumptions = ClusterPreconditions()
 
     public var wantsJSON: Bool { has(.json) }
     public func has(_ flag: Flag) -> Bool { arguments[flag] != nil }
@@ -42,7 +42,7 @@ public enum ArgumentParser {
     /// translate them from the syntax of patronictl or repmgr.
     public static func parse(_ arguments: [String]) throws(UsageError) -> ParsedArguments {
         do { return try parseOwn(arguments) } catch {
-            guard let translation = try ForeignCommandTranslation.of(arguments) else { throw error }
+            guard let translation = try CompatibilityCommandTranslation.of(arguments) else { throw error }
             let parsed = try parseOwn(translation.arguments)
             guard case .run(var invocation) = parsed else { return parsed }
             invocation.assumptions = translation.assumptions
@@ -53,7 +53,7 @@ public enum ArgumentParser {
     private static func parseOwn(_ arguments: [String]) throws(UsageError) -> ParsedArguments {
         if arguments == ["--version"] || arguments == ["-V"] { return .version }
         if arguments.count == 2, arguments[0] == "--generate",
-            let generated = GeneratedText(rawValue: arguments[1])
+            let generated = GeneratedPackageFile(rawValue: arguments[1])
         {
             return .help(generated.text)
         }
@@ -100,7 +100,7 @@ public enum ArgumentParser {
     // MARK: Words and flags
 
     /// A flag as the user typed it, before it is checked against the command's flags.
-    private struct Given {
+    private struct ParsedFlag {
         let name: String
         var value: String?
     }
@@ -110,14 +110,14 @@ public enum ArgumentParser {
     /// takes a value.
     private static func split(
         _ arguments: [String]
-    ) throws(UsageError) -> (words: [String], flags: [Given], beyond: [String]) {
+    ) throws(UsageError) -> (words: [String], flags: [ParsedFlag], beyond: [String]) {
         var words: [String] = []
-        var flags: [Given] = []
+        var flags: [ParsedFlag] = []
         var rest = arguments[...]
         while let argument = rest.popFirst() {
             if argument == "--" { return (words, flags, Array(rest)) }
             if argument == "-h" {
-                flags.append(Given(name: "help"))
+                flags.append(ParsedFlag(name: "help"))
                 continue
             }
             guard argument.hasPrefix("-"), argument.count > 1 else {
@@ -131,7 +131,8 @@ public enum ArgumentParser {
             }
             let parts = argument.dropFirst(2).split(
                 separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-            var flag = Given(name: String(parts.first ?? ""), value: parts.count > 1 ? String(parts[1]) : nil)
+            var flag = ParsedFlag(
+                name: String(parts.first ?? ""), value: parts.count > 1 ? String(parts[1]) : nil)
             if flag.value == nil, takesValue(flag.name) {
                 guard let value = rest.popFirst(), !value.hasPrefix("--") else {
                     throw UsageError(description: "--\(flag.name): a value is missing")
@@ -151,27 +152,29 @@ public enum ArgumentParser {
     /// as typed, and the remaining words.
     private static func command(
         _ words: [String]
-    ) throws(UsageError) -> (entry: CommandEntry, typed: String, extra: [String]) {
+    ) throws(UsageError) -> (entry: CommandDefinition, typed: String, extra: [String]) {
         for count in [2, 1] where words.count >= count {
             let name = words.prefix(count).joined(separator: " ")
             if let entry = CommandTable.entry(name) { return (entry, name, Array(words.dropFirst(count))) }
         }
         let typed = words.prefix(2).joined(separator: " ")
         let names = CommandTable.all.flatMap { [$0.name] + $0.aliases }
-        let inGroup = (names + ForeignCommandTable.all.flatMap(\.names)).filter {
+        let inGroup = (names + CompatibilityCommandTable.all.flatMap(\.names)).filter {
             $0.hasPrefix((words.first ?? "") + " ")
         }
         if !inGroup.isEmpty {
             throw UsageError(description: "\(typed): must be one of: \(inGroup.joined(separator: ", "))")
         }
         let first = words.first ?? ""
-        let near = names.first { name in [first, typed].contains { Nearest.distance(name, $0) <= 2 } }
+        let near = names.first { name in
+            [first, typed].contains { SpellingSuggestion.distance(name, $0) <= 2 }
+        }
         let advice = near.map { "did you mean '\($0)'?" } ?? HelpText.pointer(for: nil)
         throw UsageError(description: "\(first): there is no such command\n\(advice)")
     }
 
     private static func invocation(
-        _ entry: CommandEntry, _ typed: String, _ given: [Given]
+        _ entry: CommandDefinition, _ typed: String, _ given: [ParsedFlag]
     ) throws(UsageError) -> Invocation {
         var arguments: Arguments = [:]
         for flag in given {

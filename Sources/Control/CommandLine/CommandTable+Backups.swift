@@ -30,8 +30,8 @@ extension CommandTable {
         CommandFlag(.from, "first|second", help: "the repository to restore from (default: \(usual))")
     }
 
-    static let backups: [CommandEntry] = [
-        CommandEntry(
+    static let backups: [CommandDefinition] = [
+        CommandDefinition(
             id: .backupConfigure, summary: "Set up backups and WAL archiving for the cluster.",
             details: """
                 pgBackRest must be installed on every data member. Each data member first tests the
@@ -77,7 +77,7 @@ extension CommandTable {
                     help: "agree to skip unreachable members, and to replace your own archive_command"),
             ],
             place: .agent),
-        CommandEntry(
+        CommandDefinition(
             id: .backupCreate, summary: "Take a backup now, and wait until it is complete.",
             details: """
                 The backup is taken on the primary and does not block writes. If another backup is running,
@@ -91,7 +91,7 @@ extension CommandTable {
                     help: "the backup type: full (default), diff (differential) or incr (incremental)"
                 )
             ], place: .agent),
-        CommandEntry(
+        CommandDefinition(
             id: .backupList, summary: "List the backups, and the points in time that can be restored.",
             details: """
                 Reads the repository and compares the archived WAL with the cluster's timeline history. The
@@ -100,7 +100,7 @@ extension CommandTable {
                 --json they are seconds since 1970.
                 """,
             isReadOnly: true, place: .agent, exits: retryExits),
-        CommandEntry(
+        CommandDefinition(
             id: .backupVerify, summary: "Test that the newest backup can be restored up to the present.",
             details: """
                 The primary reports its current WAL position and archives the WAL up to it. A standby with
@@ -116,7 +116,7 @@ extension CommandTable {
                 from("the first"),
             ],
             place: .agent),
-        CommandEntry(
+        CommandDefinition(
             id: .restore, summary: "Restore to a point in time, as a separate copy or as a new cluster.",
             details: """
                 Restores a backup into a separate directory and starts a plain Postgres on it, listening on

@@ -1,7 +1,7 @@
 /// The declarations of the commands for settings, users, databases and sessions.
 extension CommandTable {
     static let settings = [
-        CommandEntry(
+        CommandDefinition(
             id: .configShow, summary: "Show the cluster-wide settings.",
             details: """
                 The output has three parts. The first lists Matriarch's own cluster-wide settings, and the
@@ -12,7 +12,7 @@ extension CommandTable {
                 all` in psql.
                 """,
             isReadOnly: true, place: .agent, exits: queryExits),
-        CommandEntry(
+        CommandDefinition(
             id: .configSet, summary: "Change settings of Matriarch or Postgres on all members.",
             details: """
                 Give one or more settings, for example max_connections=300 work_mem=32MB lease_duration=2s.
@@ -25,7 +25,7 @@ extension CommandTable {
                 """,
             operand: CommandOperand(.settings, "KEY=VALUE", isRepeated: true),
             flags: [noWait], place: .agent),
-        CommandEntry(
+        CommandDefinition(
             id: .configReset, summary: "Reset cluster-wide settings.",
             details: """
                 Removes values that were set for the whole cluster. A Postgres setting returns to the value in
@@ -33,7 +33,7 @@ extension CommandTable {
                 """,
             operand: CommandOperand(.keys, "KEY", isRepeated: true),
             flags: [noWait], place: .agent),
-        CommandEntry(
+        CommandDefinition(
             id: .configApply, summary: "Replace the cluster-wide settings with the settings in a file.",
             details: """
                 FILE uses the syntax of postgresql.conf, without include directives, and may be up to 1 MB in
@@ -43,7 +43,7 @@ extension CommandTable {
                 none. With --json, the field "changed" tells whether any setting changed.
                 """,
             operand: CommandOperand(.file), flags: [dryRun], place: .agent),
-        CommandEntry(
+        CommandDefinition(
             id: .configExport, summary: "Print the cluster-wide settings as a file for `config apply`.",
             details: """
                 You can edit the output and give it to `matriarch config apply`. The values may contain
@@ -63,13 +63,13 @@ extension CommandTable {
     static let urlHost = CommandFlag(
         .host, "NAME", help: "put only this host in the URL: a DNS name, a virtual IP or a load balancer")
 
-    static let accounts: [CommandEntry] = [
-        CommandEntry(
+    static let accounts: [CommandDefinition] = [
+        CommandDefinition(
             id: .userList, summary: "List the roles that can log in.",
             details: """
                 Also shows the databases that each role may connect to.
                 """),
-        CommandEntry(
+        CommandDefinition(
             id: .userCreate, summary: "Create a role that can log in.",
             details: """
                 Generates a password and prints it, unless you supply one with --password-file. The command
@@ -82,7 +82,7 @@ extension CommandTable {
                 CommandFlag(
                     .passwordFile, "FILE", help: "a file whose first line is the password; - for stdin"),
             ]),
-        CommandEntry(
+        CommandDefinition(
             id: .userDrop, summary: "Drop a user and revoke its privileges.",
             details: """
                 Terminates the user's sessions and drops the role. The command is refused if the user still
@@ -90,12 +90,12 @@ extension CommandTable {
                 the roles that the cluster itself needs.
                 """,
             operand: name),
-        CommandEntry(
+        CommandDefinition(
             id: .databaseList, summary: "List the databases, with their owners and sizes.",
             details: """
                 Template databases are not listed. The column USERS shows the roles that may connect.
                 """),
-        CommandEntry(
+        CommandDefinition(
             id: .databaseCreate, summary: "Create a database.",
             details: """
                 The database is created on the primary and replicated to the standbys.
@@ -104,7 +104,7 @@ extension CommandTable {
                 CommandFlag(
                     .owner, "ROLE", help: "the owner of the database (default: the setting operator_role)")
             ]),
-        CommandEntry(
+        CommandDefinition(
             id: .databaseDrop, summary: "Drop a database and all its data.",
             details: """
                 The command asks for confirmation when it runs on a terminal. It is refused while sessions are
@@ -115,7 +115,7 @@ extension CommandTable {
                 CommandFlag(.force, help: "terminate the sessions that are connected to the database"),
                 CommandFlag(.yes, help: "do not ask for confirmation"),
             ]),
-        CommandEntry(
+        CommandDefinition(
             id: .attach, summary: "Create a user and a database for an application.",
             details: """
                 The user and the database are both named after APP, in lower case and with underscores instead
@@ -127,7 +127,7 @@ extension CommandTable {
                 running.
                 """,
             operand: app, flags: [superuser, urlFormat, urlHost]),
-        CommandEntry(
+        CommandDefinition(
             id: .detach, summary: "Revoke an application's access, and keep its data.",
             details: """
                 Terminates the application's sessions and drops its user. The user's objects are transferred
@@ -138,7 +138,7 @@ extension CommandTable {
     ]
 
     static let sessions = [
-        CommandEntry(
+        CommandDefinition(
             id: .sessions, summary: "List the primary's sessions with the clients' real addresses.",
             details: """
                 For a session that comes through a proxy, Postgres sees only the proxy's address. This command
@@ -153,7 +153,7 @@ extension CommandTable {
     ]
 }
 
-extension CommandEntry {
+extension CommandDefinition {
     /// Declares a command that manages users or databases. To run such a command, the `matriarch` program
     /// either sends an `account request` to the agent, or logs in to Postgres itself.
     fileprivate init(

@@ -1,8 +1,8 @@
 /// The declarations of the commands for standby clusters, for migrating to or from Matriarch, and for major
 /// upgrades.
 extension CommandTable {
-    static let migration: [CommandEntry] = [
-        CommandEntry(
+    static let migration: [CommandDefinition] = [
+        CommandDefinition(
             id: .clusterPromote, summary: "Make a standby cluster writable.",
             details: """
                 A standby cluster replicates from a primary at another site, called its source. This command
@@ -28,7 +28,7 @@ extension CommandTable {
                 ),
                 unasked,
             ], place: .leader),
-        CommandEntry(
+        CommandDefinition(
             id: .clusterDemote, summary: "Stop writes, and make this cluster a standby of another site.",
             details: """
                 Makes this cluster replicate from another site, called its source. That site must either be a
@@ -52,7 +52,7 @@ extension CommandTable {
                     help: "a file with the password for the other site on one line; - for stdin"),
                 dryRun, CommandFlag(.yes, help: "do not ask for confirmation"),
             ], place: .leader),
-        CommandEntry(
+        CommandDefinition(
             id: .adopt, summary: "Take over the data directory of a primary or a standby.",
             details: """
                 Puts an existing Postgres data directory under Matriarch's control. Run the command on a node
@@ -82,7 +82,7 @@ extension CommandTable {
                 CommandFlag(.stop, help: "stop Postgres first, once all checks have passed"),
             ], place: .program,
             exits: [.done, .refused, .notPermitted]),
-        CommandEntry(
+        CommandDefinition(
             id: .importPatroni, summary: "Convert a patroni.yml and print the resulting matriarch.conf.",
             details: """
                 Each key in FILE is either converted to a setting or mentioned in a comment. The command
@@ -97,7 +97,7 @@ extension CommandTable {
             operand: CommandOperand(.file),
             flags: [CommandFlag(.dynamic, "FILE", help: "a file with the output of patronictl show-config")],
             isReadOnly: true, place: .program, exits: [.done, .refused]),
-        CommandEntry(
+        CommandDefinition(
             id: .importRepmgr, summary: "Convert a repmgr.conf and print the resulting matriarch.conf.",
             details: """
                 Each key in FILE, and in the files that FILE includes, is either converted to a setting or
@@ -108,7 +108,7 @@ extension CommandTable {
                 primary_conninfo from Postgres' own configuration files.
                 """,
             operand: CommandOperand(.file), isReadOnly: true, place: .program, exits: [.done, .refused]),
-        CommandEntry(
+        CommandDefinition(
             id: .release, summary: "Convert the cluster to plain Postgres that runs without Matriarch.",
             details: """
                 Stops Postgres and matriarchd on every member, and leaves ordinary Postgres data directories
@@ -126,7 +126,7 @@ extension CommandTable {
     ]
 
     static let upgrade = [
-        CommandEntry(
+        CommandDefinition(
             id: .upgrade, summary: "Upgrade the cluster to another major version of PostgreSQL.",
             details: """
                 The upgrade begins with checks, during which clients can still write. Each member checks the
@@ -154,7 +154,7 @@ extension CommandTable {
                 unasked,
             ],
             place: .agent),
-        CommandEntry(
+        CommandDefinition(
             id: .upgradeCancel, summary: "Cancel a major upgrade that is in progress.",
             details: """
                 Stops pg_upgrade, and waits until the old version accepts writes again. No writes are lost.
@@ -162,7 +162,7 @@ extension CommandTable {
                 upgrade rollback` for that case.
                 """,
             place: .leader),
-        CommandEntry(
+        CommandDefinition(
             id: .upgradeFinish,
             summary: "Finish a major upgrade. A rollback is no longer possible afterwards.",
             details: """
@@ -171,7 +171,7 @@ extension CommandTable {
                 not affected.
                 """,
             flags: [dryRun, CommandFlag(.yes, help: "do not ask for confirmation")], place: .leader),
-        CommandEntry(
+        CommandDefinition(
             id: .upgradeRollback, summary: "Roll back a major upgrade that has not been finished.",
             details: """
                 Returns the cluster to the old version of PostgreSQL. Every write since the upgrade is lost.

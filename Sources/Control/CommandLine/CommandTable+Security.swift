@@ -6,7 +6,7 @@ extension CommandTable {
     private static let changeFlags = [dryRun, CommandFlag(.yes, help: "do not ask for confirmation"), noWait]
 
     static let access = [
-        CommandEntry(
+        CommandDefinition(
             id: .accessSet, summary: "Replace the cluster's pg_hba.conf rules.",
             details: """
                 FILE is in pg_hba.conf format; give - to read standard input. Matriarch puts the rules that
@@ -29,7 +29,7 @@ extension CommandTable {
             ]
                 + changeFlags,
             place: .agent),
-        CommandEntry(
+        CommandDefinition(
             id: .accessShow, summary: "Print the cluster's pg_hba.conf rules.",
             details: """
                 You can edit the output and give it to `matriarch access set`. Secrets and comments in the
@@ -40,7 +40,7 @@ extension CommandTable {
                 CommandFlag(.maps, help: "print pg_ident.conf instead"),
             ],
             isReadOnly: true, place: .agent, exits: retryExits),
-        CommandEntry(
+        CommandDefinition(
             id: .accessCheck, summary: "Show which pg_hba.conf rule applies to a login.",
             details: """
                 The exit code is 0 if the rules allow the connection, and 1 if they reject it. The command
@@ -58,7 +58,7 @@ extension CommandTable {
                 CommandFlag(.tls, help: "assume that the client uses TLS"),
             ],
             isReadOnly: true, place: .agent, exits: retryExits),
-        CommandEntry(
+        CommandDefinition(
             id: .accessReset, summary: "Remove the cluster's pg_hba.conf rules.",
             details: """
                 Removes the cluster's pg_hba.conf rules and its user name maps (pg_ident.conf). Afterwards,
@@ -68,7 +68,7 @@ extension CommandTable {
     ]
 
     static let certificates = [
-        CommandEntry(
+        CommandDefinition(
             id: .certificateAuthority,
             summary: "Print the cluster's CA certificate, which clients use as sslrootcert.",
             details: """
@@ -83,7 +83,7 @@ extension CommandTable {
     private static let rotationFlags = [dryRun, neverAsked]
 
     static let rotation = [
-        CommandEntry(
+        CommandDefinition(
             id: .secretRotate, summary: "Replace the cluster secret without downtime.",
             details: """
                 Also replaces the agents' built-in certificate authority. Writes and open sessions are not
@@ -94,7 +94,7 @@ extension CommandTable {
                 remove it with `matriarch member remove`.
                 """,
             flags: rotationFlags, place: .leader),
-        CommandEntry(
+        CommandDefinition(
             id: .passwordRotate, summary: "Change the password of the operator role or the replication role.",
             details: """
                 ROLE is the word operator or replication. Writes, open sessions and replication are not
@@ -106,7 +106,7 @@ extension CommandTable {
                 CommandFlag(
                     .passwordFile, "FILE",
                     help: "a file with the new password on one line, "
-                        + "at most \(PasswordText.mostBytes) bytes; - for stdin"
+                        + "at most \(PasswordValidator.mostBytes) bytes; - for stdin"
                 )
             ] + rotationFlags, place: .leader),
     ]
@@ -114,14 +114,14 @@ extension CommandTable {
     /// The arguments that the `matriarch` program adds to a command's request, and that a user cannot type as
     /// flags. Most of them are secrets, which must not be flags because every user of the machine can see a
     /// process's command line.
-    static let drawnArguments: [CommandID: [Flag]] = [
+    static let internalArguments: [CommandID: [Flag]] = [
         .secretRotate: [.key, .secret], .passwordRotate: [.password], .clusterDemote: [.password],
         .checks: [.round],
     ]
 }
 
 /// The agent's reply to `matriarch certificate authority`.
-public struct AuthorityAnswer: Codable, Sendable {
+public struct CACertificateReply: Codable, Sendable {
     /// The certificate of the cluster's built-in certificate authority, in PEM format.
     public var certificate: String
     /// The names of the members whose Postgres presents a certificate that the built-in authority did not

@@ -44,9 +44,9 @@ public struct CommandOperand: Hashable, Sendable {
 
 /// The declaration of one `matriarch` command. The argument parser, the help and the agent's permission check
 /// are all derived from this declaration.
-public struct CommandEntry: Hashable, Sendable {
+public struct CommandDefinition: Hashable, Sendable {
     /// The process that executes a command.
-    public enum Place: Hashable, Sendable {
+    public enum ExecutionLocation: Hashable, Sendable {
         /// The `matriarch` program executes the command itself, and needs no running agent.
         case program
         /// The agent on this node executes the command.
@@ -65,7 +65,7 @@ public struct CommandEntry: Hashable, Sendable {
     /// Whether the command only reads, so that any user of the machine may run it. Otherwise only root and
     /// the agent's user may run the command.
     public private(set) var isReadOnly = false
-    public let place: Place
+    public let place: ExecutionLocation
     /// The exit codes that the command can return, in addition to `usage` and `configuration`, which every
     /// command can return.
     public private(set) var exits: [ExitCode] = [.done, .refused, .unreachable, .tryAgain, .notPermitted]
@@ -79,7 +79,7 @@ public struct CommandEntry: Hashable, Sendable {
     /// Returns whether a request to the agent for this command may contain `argument`.
     public func takes(_ argument: Flag) -> Bool {
         flag(argument.rawValue) != nil || operand?.key == argument
-            || CommandTable.drawnArguments[id]?.contains(argument) == true
+            || CommandTable.internalArguments[id]?.contains(argument) == true
     }
 
     /// The command's own flags, followed by the flags that every command accepts.
@@ -100,7 +100,8 @@ public enum CommandTable {
 
     public static let all = Array(
         [
-            cluster, membership, care, settings, accounts, access, sessions, certificates, rotation, backups,
+            cluster, membership, maintenance, settings, accounts, access, sessions, certificates, rotation,
+            backups,
             upgrade, migration, tools,
         ].joined())
 
@@ -122,7 +123,7 @@ public enum CommandTable {
         .to, "NODE", help: "the member to promote (default: the best candidate)")
 
     private static let cluster = [
-        CommandEntry(
+        CommandDefinition(
             id: .status, summary: "Show the cluster and its members.",
             details: """
                 Shows the primary, its lease (its time-limited permission to accept writes) and the
@@ -144,14 +145,14 @@ public enum CommandTable {
                 CommandFlag(.check, help: "exit with 1 unless the cluster is writable and healthy"),
             ],
             isReadOnly: true, place: .agent, exits: queryExits),
-        CommandEntry(
+        CommandDefinition(
             id: .alarms, summary: "List the current alarms, each with its cause and remedy.",
             details: """
                 An alarm is a problem that needs an operator. The command exits with 1 if there is an alarm.
                 To see warnings as well, run `matriarch status`.
                 """,
             isReadOnly: true, place: .agent, exits: queryExits),
-        CommandEntry(
+        CommandDefinition(
             id: .checks, aliases: ["checks list"],
             summary: "List the health checks of all members, with their results.",
             details: """
@@ -163,7 +164,7 @@ public enum CommandTable {
             operand: CommandOperand(.node, required: false),
             flags: [CommandFlag(.now, help: "run the readiness checks again before listing them")],
             isReadOnly: true, place: .agent, exits: queryExits),
-        CommandEntry(
+        CommandDefinition(
             id: .explain, summary: "Explain how the primary was chosen, and which standby could be promoted.",
             details: """
                 Shows what blocks writes, if anything does, and what to do about it. For each member, lists
@@ -172,7 +173,7 @@ public enum CommandTable {
                 """,
             operand: CommandOperand(.node, required: false), isReadOnly: true, place: .agent,
             exits: queryExits),
-        CommandEntry(
+        CommandDefinition(
             id: .failover, aliases: ["switchover"], summary: "Make another member the primary.",
             details: """
                 If the primary is healthy, the command performs a switchover: a planned change of the primary.
@@ -199,7 +200,7 @@ public enum CommandTable {
                 noWait,
             ],
             place: .leader),
-        CommandEntry(
+        CommandDefinition(
             id: .quorumForce, summary: "Recover from the permanent loss of a majority of the voters.",
             details: """
                 Run this command on a surviving member. The members that it can reach become the whole
@@ -220,7 +221,7 @@ public enum CommandTable {
                 dryRun, yes, noWait,
             ],
             place: .agent),
-        CommandEntry(
+        CommandDefinition(
             id: .regionMove, summary: "Move the primary and the voters to another region.",
             details: """
                 Makes REGION the primary region, without data loss. First, members in REGION become the
@@ -235,14 +236,14 @@ public enum CommandTable {
     ]
 
     private static let membership = [
-        CommandEntry(
+        CommandDefinition(
             id: .memberList, summary: "List the members.",
             details: """
                 Shows each member's name, address, region, kind (data, witness or proxy) and tags, and whether
                 it is a voter.
                 """,
             isReadOnly: true, place: .agent, exits: queryExits),
-        CommandEntry(
+        CommandDefinition(
             id: .memberRemove, summary: "Remove a member from the cluster permanently.",
             details: """
                 Drops the replication slot of NODE and terminates its replication connection. If NODE is a
@@ -254,7 +255,7 @@ public enum CommandTable {
                 confirmation when it runs on a terminal.
                 """,
             operand: CommandOperand(.node), flags: [dryRun, consent, noWait], place: .leader),
-        CommandEntry(
+        CommandDefinition(
             id: .memberPromoteVoter, summary: "Make a member a voter.",
             details: """
                 A voter takes part in electing the leader, and only a voter can be the primary. New members of
@@ -263,7 +264,7 @@ public enum CommandTable {
                 if it would leave an even number.
                 """,
             operand: CommandOperand(.node), flags: [noWait], place: .leader),
-        CommandEntry(
+        CommandDefinition(
             id: .memberDemoteVoter, summary: "Make a member a non-voter.",
             details: """
                 NODE remains a standby, but is never promoted in a failover. Another member becomes a voter in
@@ -274,8 +275,8 @@ public enum CommandTable {
             operand: CommandOperand(.node), flags: [dryRun, consent, noWait], place: .leader),
     ]
 
-    private static let care = [
-        CommandEntry(
+    private static let maintenance = [
+        CommandDefinition(
             id: .reinit, summary: "Clone a standby again from a new base backup.",
             details: """
                 Use this command when you no longer trust the data of a standby. If the disk has room for both
@@ -283,7 +284,7 @@ public enum CommandTable {
                 the primary.
                 """,
             operand: CommandOperand(.node), flags: [noWait], place: .leader),
-        CommandEntry(
+        CommandDefinition(
             id: .restart, summary: "Restart Postgres, on one member or on all.",
             details: """
                 Restarts Postgres on NODE, or on this node if you give no NODE. Settings that need a restart
@@ -299,7 +300,7 @@ public enum CommandTable {
                 CommandFlag(.abort, help: "cancel the scheduled restart of NODE, or all scheduled restarts"),
             ],
             place: .agent),
-        CommandEntry(
+        CommandDefinition(
             id: .pause, summary: "Suspend automatic failover until `matriarch resume`.",
             details: """
                 Puts the cluster into maintenance mode. Matriarch then performs no automatic failover or
@@ -313,7 +314,7 @@ public enum CommandTable {
                     .for, "DURATION", help: "resume automatically after this time, such as 30min or 1h")
             ],
             place: .leader),
-        CommandEntry(
+        CommandDefinition(
             id: .resume, summary: "End a pause and turn automatic failover on again.",
             details: """
                 Ends the maintenance mode that `matriarch pause` started. A majority of the voters must be
@@ -323,7 +324,7 @@ public enum CommandTable {
     ]
 
     private static let tools = [
-        CommandEntry(
+        CommandDefinition(
             id: .url, summary: "Print the URL that an application connects to.",
             details: """
                 The URL lists the proxy port of every member, the nearest member first. It contains no
@@ -340,7 +341,7 @@ public enum CommandTable {
                 urlFormat, urlHost,
             ],
             isReadOnly: true, place: .agent, exits: queryExits),
-        CommandEntry(
+        CommandDefinition(
             id: .connect, summary: "Run psql on the primary.",
             details: """
                 Connects through the proxy port of this node, as the role in the setting operator_role.
@@ -349,7 +350,7 @@ public enum CommandTable {
                 in, because of the access rules or a changed password, psql connects as admin_role instead.
                 """,
             place: .program, exits: [.done, .refused], takesRest: true),
-        CommandEntry(
+        CommandDefinition(
             id: .events, summary: "Show the history of the cluster, merged from all members.",
             details: """
                 Each failover is shown as one entry, with its cause and the duration of each phase. Every
@@ -365,7 +366,7 @@ public enum CommandTable {
                 CommandFlag(.node, "NODE", help: "show only the events that NODE recorded"),
             ],
             isReadOnly: true, place: .agent, exits: queryExits),
-        CommandEntry(
+        CommandDefinition(
             id: .doctor,
             summary: "Check for current problems, and for problems that would affect a failover.",
             details: """
@@ -379,7 +380,7 @@ public enum CommandTable {
                 password from any address. The other says that replication does not use TLS.
                 """,
             isReadOnly: true, place: .agent, exits: [.done, .refused]),
-        CommandEntry(
+        CommandDefinition(
             id: .secretCreate, summary: "Generate a new cluster secret and write it to a file.",
             details: """
                 Members use the cluster secret to authenticate to each other. The file is created with mode
@@ -397,7 +398,7 @@ public enum CommandTable {
     /// The dry run of a membership change is a separate request, so that an older agent that does not support
     /// dry runs can never mistake it for the real change.
     static let requests = [
-        CommandEntry(
+        CommandDefinition(
             id: .memberPreview, summary: "Internal: preview the removal of a member or of its vote.",
             details: "",
             operand: CommandOperand(.node),
@@ -406,7 +407,7 @@ public enum CommandTable {
                     .command, "NAME", help: "the command to preview: member remove or member demote-voter")
             ],
             isReadOnly: true, place: .agent),
-        CommandEntry(
+        CommandDefinition(
             id: .accountRequest, summary: "Internal: ask the primary's agent to manage roles or databases.",
             details: "", flags: [CommandFlag(.matter, "JSON", help: "the request, as JSON")],
             place: .agent),
@@ -414,11 +415,13 @@ public enum CommandTable {
 
     /// Returns the declaration of the command or internal request called `name`, or nil if there is none. The
     /// agent uses this to look up a request that arrives on its control socket.
-    static func request(_ name: String) -> CommandEntry? { entry(name) ?? requests.first { $0.name == name } }
+    static func request(_ name: String) -> CommandDefinition? {
+        entry(name) ?? requests.first { $0.name == name }
+    }
 
     /// Returns the declaration of the command whose name or alias is `name`, or nil if there is no such
     /// command.
-    public static func entry(_ name: String) -> CommandEntry? {
+    public static func entry(_ name: String) -> CommandDefinition? {
         all.first { $0.name == name || $0.aliases.contains(name) }
     }
 }

@@ -58,7 +58,7 @@ public enum HelpText {
     }
 
     /// Returns the text that `matriarch COMMAND --help` prints for the command `entry`.
-    public static func help(for entry: CommandEntry) -> String {
+    public static func help(for entry: CommandDefinition) -> String {
         let names = ([entry.name] + entry.aliases).map { "matriarch \($0)" }
         let words =
             (entry.operand.map { [$0.usage] } ?? []) + entry.flags.map { "[\($0.usage)]" }
@@ -82,11 +82,11 @@ public enum HelpText {
 
     /// Returns the last line of a usage error, which refers the user to the help of the command `entry`, or
     /// to the general help if `entry` is nil.
-    static func pointer(for entry: CommandEntry?) -> String {
+    static func pointer(for entry: CommandDefinition?) -> String {
         "see: matriarch \(entry.map { $0.name + " " } ?? "")--help"
     }
 
-    static func permission(_ entry: CommandEntry) -> String {
+    static func permission(_ entry: CommandDefinition) -> String {
         switch (entry.place, entry.isReadOnly) {
         case (.program, _): "This command does not need a running agent."
         case (_, true): "Any user of the machine may run this command."

@@ -29,7 +29,7 @@ enum ManualPages {
             + ".SH EXIT STATUS\n" + exits + tail + seeAlso("matriarchd(8)", "matriarch.conf(5)")
     }
 
-    private static func section(_ entry: CommandEntry) -> String {
+    private static func section(_ entry: CommandDefinition) -> String {
         let words = (entry.operand.map { [$0.usage] } ?? []) + entry.flags.map { "[\($0.usage)]" }
         let usages = ([entry.name] + entry.aliases).map { ([$0] + words).joined(separator: " ") }
         return ".SS \(escaped(entry.name))\n" + usages.map { "\\fB\(escaped($0))\\fP\n.br\n" }.joined()

@@ -33,13 +33,13 @@ public struct AgentUser {
     /// One alarm for each existing file that the agent needs but that its user cannot read. The list is empty
     /// if this process runs neither as root nor as the agent's user, because other users cannot test those
     /// permissions.
-    public var findings: [Finding] {
+    public var findings: [DiagnosticFinding] {
         let owner = try? Files.owner(of: configuration.stateDirectory).uid
         guard geteuid() == 0 || owner == geteuid() else { return [] }
         return files.compactMap { what, path in
             guard let reason = obstacle(toReading: path) else { return nil }
             let name = getpwuid(uid).map { String(cString: $0.pointee.pw_name) } ?? "\(uid)"
-            return Finding(
+            return DiagnosticFinding(
                 .alarm, "files",
                 "the agent would not start: user \(name) can't read \(what) '\(path)': \(reason)",
                 remedy: "if other services use the file, give Matriarch a copy that user \(name) owns. "

@@ -31,11 +31,13 @@ extension StatusReport {
 
     /// The findings about backups for `matriarch doctor`. A cluster without a backup repository gets no
     /// finding, because it may be backed up by other means.
-    var backupFindings: [Finding] {
+    var backupFindings: [DiagnosticFinding] {
         guard let backupSummary else { return [] }
         guard repositories.contains(where: { $0.backup.record?.newest == nil }) else {
-            return [Finding(.ok, "backup", "backups \(backupSummary)")]
+            return [DiagnosticFinding(.ok, "backup", "backups \(backupSummary)")]
         }
-        return [Finding(.note, "backup", "backups \(backupSummary)", remedy: "matriarch backup create")]
+        return [
+            DiagnosticFinding(.note, "backup", "backups \(backupSummary)", remedy: "matriarch backup create")
+        ]
     }
 }

@@ -4,9 +4,9 @@ public import Supervision
 extension StatusReport {
     /// One finding for each problem in the status, or a finding that the cluster is healthy if there are no
     /// problems. The state of the backups follows, unless a problem already covers backups.
-    public var findings: [Finding] {
-        let found = problemList.map(Finding.init)
-        let well = Finding(
+    public var findings: [DiagnosticFinding] {
+        let found = problemList.map(DiagnosticFinding.init)
+        let well = DiagnosticFinding(
             .ok, "cluster", "all members are healthy, and \(sourceSummary ?? "the primary accepts writes")")
         return (found.isEmpty ? [well] : found)
             + (found.contains { $0.subject == "backup" } ? [] : backupFindings)
@@ -15,12 +15,14 @@ extension StatusReport {
     /// Returns the status's findings, combined with the results of the checks that the members have just run
     /// for `matriarch doctor` (`examined` and `checks`). Results that duplicate a problem in the status are
     /// left out.
-    public func findings(beside examined: [Finding], checks: [MemberCheck]) -> [Finding] {
+    public func findings(beside examined: [DiagnosticFinding], checks: [MemberCheck]) -> [DiagnosticFinding] {
         var status = self
         let listed = problemList.unfolded
         let fresh = members.flatMap { Problem.of(checks.faults(of: $0.name), on: $0.name) }
         status.problems = problemList + fresh.filter { new in !listed.contains { $0.key == new.key } }
-        let known = listed.map(Finding.init).filter { ["clock", "disk", "certificate"].contains($0.subject) }
+        let known = listed.map(DiagnosticFinding.init).filter {
+            ["clock", "disk", "certificate"].contains($0.subject)
+        }
         let absent = members.filter { !$0.reachable }.map(\.name)
         return status.findings
             + examined.filter { finding in
@@ -30,21 +32,21 @@ extension StatusReport {
     }
 }
 
-extension Explanation {
+extension ClusterExplanation {
     /// One finding for each zone, which says what would happen if all members in that zone were lost.
-    public var zoneFindings: [Finding] {
+    public var zoneFindings: [DiagnosticFinding] {
         (zoneLosses ?? []).map { loss in
             let text = "if zone \(loss.zone) is lost, \(loss.text)"
-            guard loss.outcome == .writesStop else { return Finding(.note, "zones", text) }
+            guard loss.outcome == .writesStop else { return DiagnosticFinding(.note, "zones", text) }
             let remedy =
                 "spread the voters over three zones. In at least two of those zones, a voter must be able to "
                 + "become primary (a witness cannot)"
-            return Finding(.warning, "zones", text, remedy: remedy)
+            return DiagnosticFinding(.warning, "zones", text, remedy: remedy)
         }
     }
 }
 
-extension Finding {
+extension DiagnosticFinding {
     fileprivate init(_ problem: Problem) {
         let subject = problem.definition?.topic ?? "member"
         let node = problem.member ?? ""

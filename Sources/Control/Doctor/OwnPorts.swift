@@ -3,7 +3,7 @@ import Glibc
 import Platform
 
 /// The reason why a Matriarch program or Postgres cannot listen on one of the configured ports.
-public struct PortObstacle: Sendable {
+public struct PortBindFailure: Sendable {
     /// Whether another process already listens on the port. If not, the configured address or port is
     /// unusable.
     public let isInUse: Bool
@@ -27,10 +27,10 @@ public struct PortObstacle: Sendable {
 extension Configuration {
     /// Tests `port` by briefly listening on it. Returns the reason why that failed, or nil if the port is
     /// available. `setting` is the name of the port's setting, for use in the message.
-    public func obstacle(to setting: String, _ port: Int) -> PortObstacle? {
+    public func obstacle(to setting: String, _ port: Int) -> PortBindFailure? {
         for address in SocketAddress.listening(on: listenAddress, port: UInt16(clamping: port)) {
             do { close(try Sockets.listen(on: address)) } catch {
-                return PortObstacle(setting, port, at: address, error)
+                return PortBindFailure(setting, port, at: address, error)
             }
         }
         return nil
@@ -41,10 +41,10 @@ extension Configuration {
     /// them has exited.
     public var portsToTake: [(setting: String, port: Int)] {
         var ports: [(setting: String, port: Int)] = []
-        if !Sockets.answers("\(runtimeDirectory)/.s.PGSQL.\(postgresPort)") {
+        if !Sockets.hasListener("\(runtimeDirectory)/.s.PGSQL.\(postgresPort)") {
             ports.append(("postgres_port", postgresPort))
         }
-        if !Sockets.answers("\(runtimeDirectory)/proxy.sock") {
+        if !Sockets.hasListener("\(runtimeDirectory)/proxy.sock") {
             ports.append(("proxy_port", proxyPort))
             ports.append(("proxy_readonly_port", proxyReadonlyPort))
         }

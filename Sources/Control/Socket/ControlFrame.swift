@@ -40,16 +40,16 @@ enum ControlFrame {
     static let answerLimit = 4 * 1024 * 1024
     private static let dataStart = Array(#"{"data":"#.utf8)
 
-    private struct Line: Codable {
+    private struct TextLineMessage: Codable {
         let line: String
     }
-    private struct Exit: Codable {
+    private struct ExitCodeMessage: Codable {
         let exit: Int32
         let reason: String?
     }
 
     /// The result of trying to remove one frame from a receive buffer.
-    enum Taken: Equatable {
+    enum FrameParseResult: Equatable {
         case incomplete
         case frame([UInt8])
         case tooLong(Int)
@@ -57,7 +57,7 @@ enum ControlFrame {
 
     /// Removes the first complete frame from `buffer` and returns its body. The buffer is left unchanged if
     /// the frame is incomplete or longer than `limit` bytes.
-    static func take(from buffer: inout [UInt8], limit: Int) -> Taken {
+    static func take(from buffer: inout [UInt8], limit: Int) -> FrameParseResult {
         guard buffer.count >= 4 else { return .incomplete }
         let length = Int(bigEndianBytes: buffer[..<4])
         if length > limit { return .tooLong(length) }
@@ -90,10 +90,10 @@ enum ControlFrame {
         encoder.outputFormatting = [.withoutEscapingSlashes]
         let body: [UInt8]?
         switch answer {
-        case .line(let text): body = (try? encoder.encode(Line(line: text))).map(Array.init)
+        case .line(let text): body = (try? encoder.encode(TextLineMessage(line: text))).map(Array.init)
         case .data(let json): body = dataStart + json + [UInt8(ascii: "}")]
         case .exit(let code, let reason):
-            body = (try? encoder.encode(Exit(exit: code, reason: reason))).map(Array.init)
+            body = (try? encoder.encode(ExitCodeMessage(exit: code, reason: reason))).map(Array.init)
         }
         // Encoding cannot fail, because these messages contain only strings and integers.
         guard let body else {
@@ -106,7 +106,9 @@ enum ControlFrame {
         if frame.starts(with: dataStart), frame.last == UInt8(ascii: "}") {
             return .data(Array(frame[dataStart.count..<(frame.count - 1)]))
         }
-        if let line = JSON.read(Line.self, from: frame) { return .line(line.line) }
-        return JSON.read(Exit.self, from: frame).map { ControlAnswer.exit(code: $0.exit, reason: $0.reason) }
+        if let line = JSON.read(TextLineMessage.self, from: frame) { return .line(line.line) }
+        return JSON.read(ExitCodeMessage.self, from: frame).map {
+            ControlAnswer.exit(code: $0.exit, reason: $0.reason)
+        }
     }
 }

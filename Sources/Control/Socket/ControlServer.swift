@@ -12,7 +12,7 @@ public struct ControlCredentials: Hashable, Sendable {
     public let pid: Int32
     /// Whether the client may run every command, which is true for root and the agent's own user. Other users
     /// may run only read-only commands.
-    public let mayDoAll: Bool
+    public let mayRunAllCommands: Bool
 }
 
 /// Executes the requests that a `ControlServer` receives. The methods are called on the event loop's thread.
@@ -21,7 +21,7 @@ public protocol ControlServerDelegate: AnyObject {
     /// and that the client may run it. The delegate MUST eventually call `ControlServer.finish` for the
     /// request, unless the client disconnects first.
     func control(
-        _ id: ControlRequestID, asks entry: CommandEntry, arguments: Arguments, by: ControlCredentials)
+        _ id: ControlRequestID, asks entry: CommandDefinition, arguments: Arguments, by: ControlCredentials)
     /// Reports that the client of an unfinished request has disconnected. Anything that is sent for this
     /// request afterwards is discarded.
     func controlClientLeft(_ id: ControlRequestID)
@@ -156,7 +156,7 @@ public final class ControlServer {
     }
 
     private func wait(_ client: Client) {
-        var interest: Interest = client.hasClosedInput ? [] : .read
+        var interest: IOInterest = client.hasClosedInput ? [] : .read
         if !client.output.isEmpty { interest.insert(.write) }
         loop.change(client.fd, interest)
     }
@@ -176,7 +176,7 @@ public final class ControlServer {
     private func admit(_ fd: Int32) throws(SystemError) {
         let peer = try Sockets.peerCredentials(fd)
         let credentials = ControlCredentials(
-            uid: peer.uid, pid: peer.pid, mayDoAll: peer.uid == 0 || peer.uid == owner)
+            uid: peer.uid, pid: peer.pid, mayRunAllCommands: peer.uid == 0 || peer.uid == owner)
         let client = Client(fd: fd, credentials: credentials)
         let id = ControlRequestID(number: nextNumber)
         nextNumber += 1
@@ -196,14 +196,14 @@ public final class ControlServer {
         }
     }
 
-    private func serve(_ id: ControlRequestID, _ ready: Readiness) {
+    private func serve(_ id: ControlRequestID, _ ready: IOReadiness) {
         guard let client = clients[id] else { return }
         if ready.contains(.hangup), client.hasClosedInput { return leave(id) }
         if ready.contains(.read), !client.hasClosedInput { read(id, client, ready) }
         if ready.contains(.write) { flush(id) }
     }
 
-    private func read(_ id: ControlRequestID, _ client: Client, _ ready: Readiness) {
+    private func read(_ id: ControlRequestID, _ client: Client, _ ready: IOReadiness) {
         var chunk = [UInt8](repeating: 0, count: 4096)
         switch chunk.withUnsafeMutableBytes({ try? Sockets.read(client.fd, into: $0) }) {
         case .wouldBlock: return
@@ -219,11 +219,11 @@ public final class ControlServer {
         case .bytes where ready.contains(.hangup): leave(id)
         case .bytes(let count):
             client.input += chunk[..<count]
-            take(id, client)
+            handleInput(id, client)
         }
     }
 
-    private func take(_ id: ControlRequestID, _ client: Client) {
+    private func handleInput(_ id: ControlRequestID, _ client: Client) {
         switch ControlFrame.take(from: &client.input, limit: ControlFrame.requestLimit) {
         case .incomplete: return
         case .tooLong(let length):
@@ -257,7 +257,7 @@ public final class ControlServer {
             }
             arguments[flag] = value
         }
-        guard entry.isReadOnly || client.credentials.mayDoAll else {
+        guard entry.isReadOnly || client.credentials.mayRunAllCommands else {
             let uid = client.credentials.uid
             let text =
                 "'\(entry.name)' may be run only by root and the agent's user (uid "

@@ -10,7 +10,7 @@ struct PatroniFiles {
     private(set) var dynamicPrefix = "dynamic."
     private(set) var sources: [String] = []
     private(set) var warnings: [String] = []
-    private let files: ConfigurationFiles
+    private let files: ConfigurationFileAccess
 
     private static let localKeys = ["scope", "name", "restapi", "bootstrap", "tags", "etcd", "etcd3"]
     private static let dynamicKeys = ["ttl", "loop_wait", "retry_timeout", "postgresql", "synchronous_mode"]
@@ -22,7 +22,7 @@ struct PatroniFiles {
     ///     show-config`.
     ///   - given: The path of a file with the output of `patronictl show-config`, for use when `path` is a
     ///     local configuration. If it is nil, the dynamic configuration is looked up in the data directory.
-    init(_ path: String, dynamic given: String?, _ files: ConfigurationFiles) throws(ImportError) {
+    init(_ path: String, dynamic given: String?, _ files: ConfigurationFileAccess) throws(ImportError) {
         self.files = files
         let first = try load(path)
         let own = first["postgresql"]?.entries ?? [:]
@@ -99,7 +99,7 @@ struct PatroniFiles {
 }
 
 /// The keys of a Patroni configuration that the import has not processed yet.
-struct PatroniKeys {
+struct UnprocessedPatroniKeys {
     private(set) var rest: [String: YAML]
 
     /// Removes and returns the value at a dotted path such as `postgresql.listen`. Returns nil if the value
@@ -110,7 +110,7 @@ struct PatroniKeys {
             return rest.removeValue(forKey: path).flatMap { $0 == .null ? nil : $0 }
         }
         guard let entries = rest[parts[0]]?.entries else { return nil }
-        var inner = PatroniKeys(rest: entries)
+        var inner = UnprocessedPatroniKeys(rest: entries)
         let value = inner.take(parts[1])
         rest[parts[0]] = inner.rest.isEmpty ? nil : .mapping(inner.rest)
         return value
@@ -121,11 +121,12 @@ struct PatroniKeys {
     func paths(below prefix: String = "") -> [String] {
         let sections = ["postgresql", "restapi", "bootstrap", "authentication"]
         return rest.sorted { $0.key < $1.key }.flatMap { key, value -> [String] in
-            guard sections.contains(key) else { return [prefix + KeyMapping.shown(key)] }
+            guard sections.contains(key) else { return [prefix + UnconvertedKeyGroup.shown(key)] }
             if value == .null { return [] }
-            return value.entries.map { PatroniKeys(rest: $0).paths(below: "\(prefix)\(key).") } ?? [
-                prefix + key
-            ]
+            return value.entries.map { UnprocessedPatroniKeys(rest: $0).paths(below: "\(prefix)\(key).") }
+                ?? [
+                    prefix + key
+                ]
         }
     }
 }

@@ -3,22 +3,25 @@ internal import Config
 /// Converts Patroni's configuration into Matriarch settings. Each key is removed from `local` or `dynamic`
 /// when it is processed, and the keys that remain at the end are reported as unknown.
 struct PatroniImport {
-    private var result = Translation()
-    private var local: PatroniKeys
-    private var dynamic: PatroniKeys
+    private var result = ConfigurationImportResult()
+    private var local: UnprocessedPatroniKeys
+    private var dynamic: UnprocessedPatroniKeys
     private let source: PatroniFiles
-    private let facts: PostgresFacts
+    private let facts: ExistingPostgresSettings
 
     private var prefix: String { source.dynamicPrefix }
 
-    init(_ source: PatroniFiles, _ files: ConfigurationFiles) {
+    init(_ source: PatroniFiles, _ files: ConfigurationFileAccess) {
         self.source = source
-        (local, dynamic) = (PatroniKeys(rest: source.local), PatroniKeys(rest: source.dynamic))
+        (local, dynamic) = (
+            UnprocessedPatroniKeys(rest: source.local), UnprocessedPatroniKeys(rest: source.dynamic)
+        )
         let own = source.local["postgresql"]?.entries
-        facts = PostgresFacts(data: own?["data_dir"]?.text, configuration: own?["config_dir"]?.text, files)
+        facts = ExistingPostgresSettings(
+            data: own?["data_dir"]?.text, configuration: own?["config_dir"]?.text, files)
     }
 
-    mutating func run(secretFile: String?) -> Translation {
+    mutating func run(secretFile: String?) -> ConfigurationImportResult {
         result.sources = source.sources
         for warning in source.warnings { result.remark(.attention, nil, warning) }
         if !source.local.isEmpty {
@@ -31,8 +34,11 @@ struct PatroniImport {
         durability()
         parameters()
         methods()
-        Self.apply(PatroniMappings.local + PatroniMappings.common, to: &local, prefix: "", &result)
-        Self.apply(PatroniMappings.dynamic + PatroniMappings.common, to: &dynamic, prefix: prefix, &result)
+        Self.apply(
+            UnconvertedPatroniKeys.local + UnconvertedPatroniKeys.common, to: &local, prefix: "", &result)
+        Self.apply(
+            UnconvertedPatroniKeys.dynamic + UnconvertedPatroniKeys.common, to: &dynamic, prefix: prefix,
+            &result)
         for path in local.paths() + dynamic.paths(below: prefix) {
             result.remark(
                 .unknown, path,
@@ -43,7 +49,8 @@ struct PatroniImport {
     }
 
     private static func apply(
-        _ fates: [KeyMapping], to keys: inout PatroniKeys, prefix: String, _ result: inout Translation
+        _ fates: [UnconvertedKeyGroup], to keys: inout UnprocessedPatroniKeys, prefix: String,
+        _ result: inout ConfigurationImportResult
     ) {
         for fate in fates {
             for key in fate.keys {
@@ -155,7 +162,8 @@ struct PatroniImport {
         _ = local.take("tags")
         var tags: [String] = []
         let mayFailOver = theirs["nofailover"].map { !$0.isTruthy }
-        let origin = "from the tags " + theirs.keys.sorted().map(KeyMapping.shown).joined(separator: ", ")
+        let origin =
+            "from the tags " + theirs.keys.sorted().map(UnconvertedKeyGroup.shown).joined(separator: ", ")
         for word in ["nofailover", "nosync", "noloadbalance", "clonefrom"] {
             guard let value = theirs.removeValue(forKey: word), value.isTruthy else { continue }
             tags.append(word)
@@ -167,7 +175,7 @@ struct PatroniImport {
             }
         }
         for (key, value) in theirs.sorted(by: { $0.key < $1.key }) {
-            let path = "tags." + KeyMapping.shown(key)
+            let path = "tags." + UnconvertedKeyGroup.shown(key)
             if key == "failover_priority", let priority = value.integer {
                 // In Patroni, an explicit `nofailover` tag overrides `failover_priority`. With `nofailover:
                 // false`, the member therefore needs a priority of at least 1 to remain eligible for
@@ -196,7 +204,8 @@ struct PatroniImport {
     }
 
     private static func label(_ key: String, _ value: YAML) -> String? {
-        guard let text = value.text?.trimmed, !text.isEmpty, !key.isEmpty, KeyMapping.shown(key) == key,
+        guard let text = value.text?.trimmed, !text.isEmpty, !key.isEmpty,
+            UnconvertedKeyGroup.shown(key) == key,
             !["priority", "failover_priority"].contains(key),
             !["pass", "secret", "token", "key"].contains(where: { key.lowercased().contains($0) }),
             !text.unicodeScalars.contains(where: { $0 == "," || $0 == "@" || $0.isUnprintable })
@@ -209,7 +218,7 @@ struct PatroniImport {
     /// is Patroni's built-in Raft.
     private mutating func peers(secretFile: String?) {
         var found: [(hosts: [String], origin: String)] = []
-        for store in PatroniMappings.stores {
+        for store in UnconvertedPatroniKeys.stores {
             let key = store == "raft" ? "partner_addrs" : "hosts"
             let hosts = (source.local[store]?.entries?[key]?.words ?? []).map { entry in
                 HostAndPort(String(entry.split { $0 == "/" || $0 == "@" }.last ?? "")).hosts
@@ -268,14 +277,15 @@ struct PatroniImport {
         }
         let key = "maximum_lag_on_failover"
         guard let lag = dynamic.take(key) else { return result.set(key, "1MB", from: "Patroni's default") }
-        result.set(key, lag.integer.map(Quantity.text(bytes:)) ?? "?", from: prefix + key)
+        result.set(key, lag.integer.map(UnitValueFormat.text(bytes:)) ?? "?", from: prefix + key)
     }
 
     private mutating func parameters() {
         let key = "postgresql.parameters"
         for (path, value) in [(key, local.take(key)), (prefix + key, dynamic.take(key))] {
             guard let value else { continue }
-            let names = (value.entries ?? [:]).keys.sorted().map(KeyMapping.shown).joined(separator: ", ")
+            let names = (value.entries ?? [:]).keys.sorted().map(UnconvertedKeyGroup.shown).joined(
+                separator: ", ")
             result.remark(
                 .adopted, "\(path) (\(names))",
                 "matriarch adopt --check lists the parameters that will change. To change a "
@@ -304,9 +314,9 @@ struct PatroniImport {
         let lists = ["create_replica_methods", "create_replica_method"]
         let named = [source.local, source.dynamic].flatMap { all in
             lists.flatMap { all["postgresql"]?.entries?[$0]?.words ?? [] }
-        }.filter { !$0.isEmpty && !$0.contains(".") && KeyMapping.shown($0) == $0 }
+        }.filter { !$0.isEmpty && !$0.contains(".") && UnconvertedKeyGroup.shown($0) == $0 }
         let keys = (lists + named).map { "postgresql." + $0 }.joined(separator: " ")
-        let fates = [KeyMapping(.noCounterpart, keys, PatroniMappings.cloning)]
+        let fates = [UnconvertedKeyGroup(.noCounterpart, keys, UnconvertedPatroniKeys.cloning)]
         Self.apply(fates, to: &local, prefix: "", &result)
         Self.apply(fates, to: &dynamic, prefix: prefix, &result)
         if let name = method?.text, !name.isEmpty, !name.contains("."), local.take("bootstrap." + name) != nil

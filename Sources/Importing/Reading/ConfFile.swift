@@ -8,9 +8,9 @@ struct ConfFile {
     /// The value of each key. If a key is set more than once, the last value is used.
     private(set) var values: [String: String] = [:]
     private(set) var paths: [String] = []
-    private let files: ConfigurationFiles
+    private let files: ConfigurationFileAccess
 
-    init(_ path: String, _ files: ConfigurationFiles) throws(ImportError) {
+    init(_ path: String, _ files: ConfigurationFileAccess) throws(ImportError) {
         self.files = files
         let main = try lines(try files.text(path), of: path)
         do {

@@ -3,7 +3,7 @@ internal import Config
 /// Reads text files in the encodings that editors commonly use: UTF-8, and UTF-16 with a byte order mark.
 /// Invalid bytes are decoded as U+FFFD. That character is harmless in a comment, and the import rejects any
 /// setting whose value contains it.
-extension ConfigurationFiles {
+extension ConfigurationFileAccess {
     /// Returns the text of the file at `path`, or nil if the file does not exist.
     func textIfThere(_ path: String) throws(ImportError) -> String? {
         switch bytes(path) {

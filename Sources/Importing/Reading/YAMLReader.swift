@@ -11,7 +11,7 @@ final class YAMLReader {
     static let mostBytes = 8 << 20
 
     /// A copy of the fields of one libyaml parser event.
-    private struct Event {
+    private struct YAMLParserEvent {
         let type: yaml_event_type_t
         let mark: yaml_mark_t
         var anchor: String?
@@ -22,7 +22,7 @@ final class YAMLReader {
 
     /// A value that has a YAML anchor, with the value's size and nesting depth. Each alias of the value
     /// counts that size and depth against the reader's limits.
-    private struct Anchored {
+    private struct AnchoredValue {
         let value: YAML
         let values: Int
         let bytes: Int
@@ -32,7 +32,7 @@ final class YAMLReader {
     private let path: String
     private let parser = UnsafeMutablePointer<yaml_parser_t>.allocate(capacity: 1)
     private let input: UnsafeMutableBufferPointer<UInt8>
-    private var anchors: [String: Anchored] = [:]
+    private var anchors: [String: AnchoredValue] = [:]
     private var values = 0
     private var bytes = 0
     private var deepest = 0
@@ -69,7 +69,7 @@ final class YAMLReader {
         return value
     }
 
-    private func value(from event: Event, depth: Int) throws(ImportError) -> YAML {
+    private func value(from event: YAMLParserEvent, depth: Int) throws(ImportError) -> YAML {
         if event.type == YAML_ALIAS_EVENT {
             guard let anchored = anchors[event.text] else {
                 throw error(
@@ -92,7 +92,7 @@ final class YAMLReader {
             value = isNull ? .null : .scalar(event.text, isPlain: event.isPlain)
         }
         if let name = event.anchor {
-            anchors[name] = Anchored(
+            anchors[name] = AnchoredValue(
                 value: value, values: values - before.values, bytes: bytes - before.bytes,
                 height: deepest - depth)
         }
@@ -151,12 +151,12 @@ final class YAMLReader {
         return .mapping(merged.merging(own) { $1 })
     }
 
-    private func next() throws(ImportError) -> Event {
+    private func next() throws(ImportError) -> YAMLParserEvent {
         var raw = yaml_event_t()
         guard yaml_parser_parse(parser, &raw) == 1 else { throw syntaxError }
         defer { yaml_event_delete(&raw) }
         func text(_ bytes: UnsafeMutablePointer<UInt8>?) -> String? { bytes.map { String(cString: $0) } }
-        var event = Event(type: raw.type, mark: raw.start_mark)
+        var event = YAMLParserEvent(type: raw.type, mark: raw.start_mark)
         switch raw.type {
         case YAML_ALIAS_EVENT: event.text = text(raw.data.alias.anchor) ?? ""
         case YAML_SEQUENCE_START_EVENT:

@@ -3,11 +3,11 @@ internal import Config
 /// Converts a repmgr.conf into Matriarch settings. Each key is removed from `rest` when it is processed, and
 /// the keys that remain at the end are reported as unknown.
 struct RepmgrImport {
-    private var result = Translation()
+    private var result = ConfigurationImportResult()
     private var rest: [String: String]
-    private let facts: PostgresFacts
+    private let facts: ExistingPostgresSettings
 
-    init(_ path: String, _ files: ConfigurationFiles) throws(ImportError) {
+    init(_ path: String, _ files: ConfigurationFileAccess) throws(ImportError) {
         let file = try ConfFile(path, files)
         guard ["node_id", "node_name", "conninfo"].contains(where: { file.values[$0] != nil }) else {
             throw ImportError(
@@ -16,10 +16,10 @@ struct RepmgrImport {
         rest = file.values
         result.sources = file.paths
         let configuration = rest["config_directory"].flatMap { $0.isEmpty ? nil : $0 }
-        facts = PostgresFacts(data: rest["data_directory"], configuration: configuration, files)
+        facts = ExistingPostgresSettings(data: rest["data_directory"], configuration: configuration, files)
     }
 
-    mutating func run(secretFile: String?) -> Translation {
+    mutating func run(secretFile: String?) -> ConfigurationImportResult {
         result.suggest(
             "cluster_name", "main",
             "repmgr has no cluster name, so choose one. Use the same name on all members")
@@ -39,7 +39,7 @@ struct RepmgrImport {
         result.suggest(
             "node_kind", "witness",
             "Set this ONLY on a witness. A witness runs no Postgres, so do not run matriarch adopt on it")
-        for fate in RepmgrMappings.all {
+        for fate in UnconvertedRepmgrKeys.all {
             for key in fate.keys {
                 guard let value = rest.removeValue(forKey: key) else { continue }
                 let number = fate.kind == .timer ? Int(value).map { " = \($0)" } : nil
@@ -48,7 +48,7 @@ struct RepmgrImport {
         }
         for key in rest.keys.sorted() {
             result.remark(
-                .unknown, KeyMapping.shown(key),
+                .unknown, UnconvertedKeyGroup.shown(key),
                 "These settings were not recognized, and were not imported. Check whether you still "
                     + "need them.")
         }

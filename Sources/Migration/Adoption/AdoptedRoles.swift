@@ -7,7 +7,7 @@ struct AdoptedRoles {
     let old: PostgresInstance
     /// The node's settings for the new cluster. It is nil when a copy of a member's data is adopted, because
     /// the roles in a copy simply get the new cluster's passwords.
-    let terms: AdoptionTerms?
+    let terms: AdoptionNodeSettings?
 
     private static func literal(_ text: String) -> String { "E" + text.asSettingValue }
 
@@ -31,7 +31,7 @@ struct AdoptedRoles {
     }
 
     /// The parsed result of `question`: which of the relevant roles exist in the database.
-    private struct Found {
+    private struct ExistingRoleFlags {
         let isAdminTaken: Bool
         let hasReplicationRole: Bool
         let hasPassword: Bool
@@ -61,17 +61,17 @@ struct AdoptedRoles {
                     + "rolpassword is not null)"
             body +=
                 "execute format('comment on role %I is %L', \(role), case when \(keeps) then "
-                + "\(Self.literal(RoleMarker.adoptedWithPassword)) else "
-                + "\(Self.literal(RoleMarker.adopted)) end); "
+                + "\(Self.literal(AgentRoleComment.adoptedWithPassword)) else "
+                + "\(Self.literal(AgentRoleComment.adopted)) end); "
         }
         return "do \(Self.literal("begin \(body)end"))"
     }
 
     /// Adds the obstacles and notes that concern roles to `report`. Roles can be read only through a session
     /// on a running server. Without one, the report says that the roles were not checked.
-    func examine(_ server: FormerServer, into report: inout AdoptionReport) throws {
+    func examine(_ server: PreAdoptionServer, into report: inout AdoptionReport) throws {
         guard let terms else { return }
-        guard let found = Found(try server.ask(question).value) else {
+        guard let found = ExistingRoleFlags(try server.ask(question).value) else {
             return report.lines += [
                 "could not check whether the roles \(old.adminRole) and \(terms.replicationRole) "
                     + "exist already. If they do, Matriarch will take them over for its own use. To keep "
@@ -96,7 +96,7 @@ struct AdoptedRoles {
         }
     }
 
-    private func notes(_ found: Found) -> [String] {
+    private func notes(_ found: ExistingRoleFlags) -> [String] {
         guard let terms else { return [] }
         var notes = [passwordNote(hasPassword: found.hasPassword)]
         if found.isAdminTaken {
@@ -129,18 +129,18 @@ struct AdoptedRoles {
 
     /// Creates the agent's role through a session on the running server. Clients can keep writing meanwhile,
     /// so this adds no downtime.
-    func make(by server: FormerServer) throws { _ = try server.ask(statement) }
+    func make(by server: PreAdoptionServer) throws { _ = try server.ask(statement) }
 
     /// Creates the agent's role in single-user mode, in which no client can connect and no password is
     /// needed.
     ///
     /// - Returns: The notes on existing roles, which `examine` could not produce without a session.
-    func makeAlone() throws -> [String] {
-        let (isSuccess, output, error) = try PrivateServer.runAlone(
+    func createInSingleUserMode() throws -> [String] {
+        let (isSuccess, output, error) = try TemporaryPostgresServer.runInSingleUserMode(
             old, question + "\n" + statement, [("shared_buffers", "16MB"), ("huge_pages", "off")],
             until: .after(.seconds(280)))
         guard isSuccess, !error.contains("ERROR:"), !error.contains("FATAL:"),
-            let found = Found(output.firstMatch(of: #/flags = "([tf]*)"/#)?.1)
+            let found = ExistingRoleFlags(output.firstMatch(of: #/flags = "([tf]*)"/#)?.1)
         else {
             let said = old.cause(ofFailed: "adopt", saying: error + output)
             throw PostgresError.refused("creating the role \(old.adminRole)", said)

@@ -39,20 +39,20 @@ struct AdoptedSettings {
     /// free.
     private static let spareSlots = (least: 20, ample: ManagedSettings.walSenders)
 
-    let server: FormerServer
-    let place: AdoptionPlace
+    let server: PreAdoptionServer
+    let place: AdoptedDirectoryMove
     /// The path of the old server's main configuration file (`config_file`).
     let file: String
     /// Maps each parameter that is set in a configuration file or on the command line to its effective value,
     /// exactly as it is written there.
     let assigned: [String: String]
-    private(set) var kept = KeptSettings()
+    private(set) var kept = PreservedAdoptedSettings()
     private let main: [SettingLine]
     private let automatic: [SettingLine]
 
     private var old: PostgresInstance { place.old }
 
-    init(_ server: FormerServer, _ place: AdoptionPlace) throws {
+    init(_ server: PreAdoptionServer, _ place: AdoptedDirectoryMove) throws {
         (self.server, self.place) = (server, place)
         file = try server.settingsFile()
         // Postgres parses the files first, because it reports a syntax error with its file name and line
@@ -60,7 +60,7 @@ struct AdoptedSettings {
         _ = try server.configured("port", by: file)
         func lines(_ path: String) throws -> [SettingLine] {
             try SettingLine.flattened(
-                SettingLine.all(in: OriginalFiles(old: place.old).original(of: path)), of: path)
+                SettingLine.all(in: SavedOriginalConfigFiles(old: place.old).original(of: path)), of: path)
         }
         let altered = place.old.data("postgresql.auto.conf")
         main = try lines(file)
@@ -79,8 +79,8 @@ struct AdoptedSettings {
         return number
     }
 
-    private func keptSettings() throws -> KeptSettings {
-        var kept = KeptSettings()
+    private func keptSettings() throws -> PreservedAdoptedSettings {
+        var kept = PreservedAdoptedSettings()
         for name in Self.defaults { kept.values[name] = assigned[name] }
         let floors = [
             "wal_keep_size": ManagedSettings.keptMegabytes,
@@ -132,12 +132,12 @@ struct AdoptedSettings {
                 "max_connections is too low: raise it above \(reserved), the number of connections "
                     + "that will be reserved")
         }
-        if OperatorTLS.isTrue(assigned["db_user_namespace"]) {
+        if OperatorTLSSettings.isTrue(assigned["db_user_namespace"]) {
             found.append(
                 "db_user_namespace changes the name of every role, so the agent could not log in: turn it off"
             )
         }
-        if hasDefaultHostsFile, OperatorTLS.isTrue(assigned["ssl_sni"]),
+        if hasDefaultHostsFile, OperatorTLSSettings.isTrue(assigned["ssl_sni"]),
             server.defaultDirectory != old.dataDirectory
         {
             found.append(
@@ -146,7 +146,7 @@ struct AdoptedSettings {
                     + "path")
         }
         if server.postmaster == nil,
-            let library = Libraries(old, path: assigned["dynamic_library_path"])
+            let library = SharedLibraryLocator(old, path: assigned["dynamic_library_path"])
                 .missing(in: assigned["shared_preload_libraries"] ?? "").first
         {
             found.append(

@@ -15,25 +15,29 @@ public struct Adoption {
     /// The port of the Postgres that is running in the data directory; nil if none is running.
     public private(set) var occupiedPort: Int?
 
-    private let place: AdoptionPlace
+    private let place: AdoptedDirectoryMove
     private let roles: AdoptedRoles
-    private var server: FormerServer?
-    private var manager: FormerManager?
+    private var server: PreAdoptionServer?
+    private var manager: FormerHAManager?
     private var settings: AdoptedSettings?
-    private var access: AdoptedAccess?
+    private var access: AdoptedAccessRules?
 
     private var old: PostgresInstance { place.old }
     /// Whether an earlier run has already completed every step except moving the data directory.
-    private var isPrepared: Bool { Files.exists(old.adoptedMarker) && !OriginalFiles(old: old).isPending }
+    private var isPrepared: Bool {
+        Files.exists(old.adoptedMarker) && !SavedOriginalConfigFiles(old: old).isPending
+    }
 
     /// Checks whether `directory` can be adopted, and stores the findings in `report`.
     ///
     /// - Parameter mayRun: Whether Postgres may still be running in the directory (`--stop`). If false, a
     ///   running Postgres is reported as an obstacle.
-    public init(of directory: String, by instance: PostgresInstance, terms: AdoptionTerms, mayRun: Bool) {
+    public init(
+        of directory: String, by instance: PostgresInstance, terms: AdoptionNodeSettings, mayRun: Bool
+    ) {
         var old = instance
         old.dataDirectory = directory
-        place = AdoptionPlace(instance: instance, old: old)
+        place = AdoptedDirectoryMove(instance: instance, old: old)
         roles = AdoptedRoles(old: old, terms: terms)
         isStandby = Files.exists(old.standbySignal)
         var report = AdoptionReport()
@@ -45,11 +49,13 @@ public struct Adoption {
         self.report = report
     }
 
-    private mutating func examine(_ terms: AdoptionTerms, mayRun: Bool, into report: inout AdoptionReport)
+    private mutating func examine(
+        _ terms: AdoptionNodeSettings, mayRun: Bool, into report: inout AdoptionReport
+    )
         throws
     {
         report.obstacles += try place.obstacles() + place.linkObstacles()
-        let server = try FormerServer(old, password: terms.operatorPassword)
+        let server = try PreAdoptionServer(old, password: terms.operatorPassword)
         self.server = server
         if let pid = server.postmaster?.entry.pid, !mayRun || isPrepared {
             let other = mayRun ? "" : ", or add --stop"
@@ -60,7 +66,7 @@ public struct Adoption {
         if isPrepared { return }
         let settings = try AdoptedSettings(server, place)
         self.settings = settings
-        let manager = try FormerManager(old: old, session: server.session, assigned: settings.assigned)
+        let manager = try FormerHAManager(old: old, session: server.session, assigned: settings.assigned)
         self.manager = manager
         if let found = report.attempt(manager.obstacles) { report.obstacles += found }
         if server.postmaster != nil { occupiedPort = try settings.number("port") }
@@ -71,7 +77,7 @@ public struct Adoption {
         if isStandby {
             report.lines += try standbyNotes()
         } else {
-            let access = report.attempt { try AdoptedAccess(settings, terms) }
+            let access = report.attempt { try AdoptedAccessRules(settings, terms) }
             access?.examine(into: &report)
             self.access = access
             try roles.examine(server, into: &report)
@@ -83,7 +89,7 @@ public struct Adoption {
                     + "PGUSER and PGPASSWORD")
         }
         report.lines += try manager.leftovers()
-        FormerService(server: server, settingsDirectory: Files.directory(of: settings.file)).examine(
+        AutostartCheck(server: server, settingsDirectory: Files.directory(of: settings.file)).examine(
             into: &report)
     }
 
@@ -141,7 +147,7 @@ public struct Adoption {
             if server.postmaster != nil { try checkState(isRunning: false) }
             notes = try prepare(settings, needsRole: !isStandby && server.session == nil)
         }
-        try FormerManager.setFilesAside(in: old)
+        try FormerHAManager.setFilesAside(in: old)
         if place.stays { return notes + ["\(old.dataDirectory) is ready for adoption, and was not moved"] }
         let target = try place.move(isStandby: isStandby)
         return notes + [
@@ -150,14 +156,14 @@ public struct Adoption {
     }
 
     private func prepare(_ settings: AdoptedSettings, needsRole: Bool) throws -> [String] {
-        let originals = OriginalFiles(old: old)
+        let originals = SavedOriginalConfigFiles(old: old)
         try originals.save()
         var notes: [String] = []
         do {
             try settings.write()
             try access?.write()
             try manager?.tidy()
-            if needsRole { notes += try roles.makeAlone() }
+            if needsRole { notes += try roles.createInSingleUserMode() }
             try Files.replaceDurably(old.adoptedMarker, isStandby ? PostgresInstance.adoptedStandbyMark : [])
         } catch {
             try originals.restore()

@@ -45,7 +45,7 @@ public struct AdoptionReport: Encodable, Sendable {
             zip(row, widths).map { $0 + String(repeating: " ", count: max(0, $1 - $0.count) + 2) }.joined()
                 + row[2]
         }
-        return AccessRules.text((differences.isEmpty ? [] : table + [""]) + lines)
+        return AccessFileGenerator.text((differences.isEmpty ? [] : table + [""]) + lines)
     }
 
     /// Runs `check` and returns its result. If it throws, the error is added to `obstacles` and nil is
@@ -59,7 +59,7 @@ public struct AdoptionReport: Encodable, Sendable {
 }
 
 /// The settings from this node's Matriarch configuration that affect the adoption of a data directory.
-public struct AdoptionTerms: Sendable {
+public struct AdoptionNodeSettings: Sendable {
     public var lease = Duration.zero
     /// The value of the setting `synchronous_mode`, such as `auto` or `quorum`.
     public var synchronousMode = ""

@@ -5,7 +5,7 @@ internal import Postgres
 /// data that `matriarch adopt` takes over.
 struct SettingDifferences {
     private let settings: AdoptedSettings
-    private let terms: AdoptionTerms
+    private let terms: AdoptionNodeSettings
     private let isStandby: Bool
     /// The running server's value of each parameter, and whether that value comes from a configuration file.
     /// It is empty if there is no session on the server.
@@ -27,7 +27,7 @@ struct SettingDifferences {
         "recovery_target_action": "pause",
     ]
 
-    init(_ settings: AdoptedSettings, _ terms: AdoptionTerms, isStandby: Bool) throws {
+    init(_ settings: AdoptedSettings, _ terms: AdoptionNodeSettings, isStandby: Bool) throws {
         (self.settings, self.terms, self.isStandby) = (settings, terms, isStandby)
         let question = """
             select lower(name), reset_val, source = 'configuration file' from pg_settings
@@ -81,7 +81,7 @@ struct SettingDifferences {
     }
 
     private func managed() throws -> [String: String] {
-        var values = try ManagedSettings(instance: instance).foreseen(
+        var values = try ManagedSettings(instance: instance).predictedValues(
             lease: terms.lease, for: settings.place.old, isPrimary: !isStandby, assigned: assigned)
         for name in values.keys where settings.kept.values[name] != nil {
             values[name] = try settings.configured(name)
@@ -119,7 +119,7 @@ struct SettingDifferences {
     private var hasOwnCertificate: Bool {
         let old = settings.place.old
         guard let path = assigned["ssl_cert_file"], !path.isEmpty else {
-            return OperatorTLS.isTrue(assigned["ssl"]) && Files.exists(old.data("server.crt"))
+            return OperatorTLSSettings.isTrue(assigned["ssl"]) && Files.exists(old.data("server.crt"))
         }
         return !path.contains("ssl-cert-snakeoil") && Files.exists(old.absolute(path))
     }

@@ -13,28 +13,28 @@ struct PatroniState {
     /// its backup copies of configuration files, and finally patroni.dynamic.json.
     let files: [String]
     private let usesSlots: Bool
-    private let ignoredSlots: [Configuration.Pattern]
+    private let ignoredSlots: [Configuration.IgnoredSlotPattern]
 
     /// The fields of patroni.dynamic.json that the adoption needs.
     private struct Configuration: Decodable {
         /// One entry of Patroni's `ignore_slots`, which describes replication slots that Patroni leaves
         /// alone.
-        struct Pattern: Decodable { var name, type, database, plugin: String? }
+        struct IgnoredSlotPattern: Decodable { var name, type, database, plugin: String? }
         /// The `postgresql` section of the configuration.
         struct Server: Decodable {
-            var usesSlots: Flag?
+            var usesSlots: PatroniBoolean?
 
             enum CodingKeys: String, CodingKey { case usesSlots = "use_slots" }
         }
         /// A JSON value of any type, whose contents are ignored.
-        struct Anything: Decodable {
+        struct IgnoredJSONValue: Decodable {
             init(from decoder: any Decoder) {}
         }
 
-        var pause: Flag?
+        var pause: PatroniBoolean?
         var postgresql: Server?
-        var slots: [String: Anything?]?
-        var ignoredSlots: [Pattern]?
+        var slots: [String: IgnoredJSONValue?]?
+        var ignoredSlots: [IgnoredSlotPattern]?
 
         enum CodingKeys: String, CodingKey {
             case pause, postgresql, slots
@@ -44,7 +44,7 @@ struct PatroniState {
 
     /// A Boolean in Patroni's configuration. Besides JSON's true and false, Patroni accepts Postgres'
     /// spellings, such as "on", "yes" and 1.
-    private struct Flag: Decodable {
+    private struct PatroniBoolean: Decodable {
         let isOn: Bool
 
         init(from decoder: any Decoder) throws {

@@ -16,7 +16,7 @@ struct ReleasedFiles {
     init(_ member: ReleasedMember) throws {
         self.member = member
         let (tls, settings) = (try ReleasedTLS(member), ReleasedSettings(member: member))
-        let access = ReleasedAccess(member: member, isEncrypted: !tls.verification.isEmpty)
+        let access = ReleasedAccessRules(member: member, isEncrypted: !tls.verification.isEmpty)
         var texts = tls.files
         (texts["pg_hba.conf"], texts["pg_ident.conf"]) = (access.hba, access.ident)
         if !member.staysPrimary {
@@ -30,18 +30,18 @@ struct ReleasedFiles {
         let winning = try tls.settings + settings.raised()
         contents["postgresql.conf"] = try settings.main(with: winning)
         let removed =
-            OperatorTLS.replaceable + winning.map(\.key)
+            OperatorTLSSettings.replaceable + winning.map(\.key)
             + ["primary_conninfo", "primary_slot_name", "synchronous_standby_names"]
         let automatic = try tls.restored + following(verification: tls.verification)
         contents["postgresql.auto.conf"] = try settings.automatic(without: Set(removed), with: automatic)
 
         notes = try replicationNotes + slotNotes() + tls.notes + archiveNotes(settings.backupTool)
-        let hba = try? Files.readText(AccessRules.hbaFile(member.instance))
-        if let failure = hba.flatMap(AccessRules.failure) {
+        let hba = try? Files.readText(AccessFileGenerator.hbaFile(member.instance))
+        if let failure = hba.flatMap(AccessFileGenerator.failure) {
             notes.append("Correct pg_hba.conf before you start Postgres: \(failure)")
         }
         notes.append(
-            "To connect as a superuser without a password, run this as \(OwnUser.name) or root: psql "
+            "To connect as a superuser without a password, run this as \(CurrentUser.name) or root: psql "
                 + "-h \(member.socketDirectory.shellWord) -p \(member.port) -U "
                 + "\(access.localRole.shellWord) postgres")
     }
@@ -75,7 +75,7 @@ struct ReleasedFiles {
     /// WAL forever. Logical slots that Postgres synchronizes itself are kept.
     static func unusedSlots(of member: ReleasedMember) throws -> [SlotState] {
         let wanted = member.staysPrimary ? member.others.map(\.slotName) : []
-        let copies = try SlotRecord.read(member.instance).copies
+        let copies = try SlotCopyRegistry.read(member.instance).copies
         return try SlotFiles(instance: member.instance).present().filter { slot in
             guard slot.isLogical else {
                 return slot.name.hasPrefix("matriarch_") && !wanted.contains(slot.name)

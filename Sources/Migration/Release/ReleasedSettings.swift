@@ -90,7 +90,7 @@ struct ReleasedSettings {
     }
 
     /// Returns the value that the configuration files give the parameter `name`, as `postgres -C` reports it.
-    private func filed(_ name: String) throws -> String {
+    private func valueFromConfigFiles(_ name: String) throws -> String {
         let text = try instance.run(
             "postgres", ["-D", instance.dataDirectory, "-C", name], timeout: .seconds(10))
         return String(text.prefix { !$0.isNewline })
@@ -105,22 +105,24 @@ struct ReleasedSettings {
         }
         least["max_replication_slots"] = max(
             ManagedSettings.slots, try Files.list(instance.data("pg_replslot")).count)
-        return try least.sorted { $0.key < $1.key }.filter { try Int(filed($0.key)) ?? 0 < $0.value }
-            .map { ($0.key, "\($0.value)") }
+        return try least.sorted { $0.key < $1.key }.filter {
+            try Int(valueFromConfigFiles($0.key)) ?? 0 < $0.value
+        }
+        .map { ($0.key, "\($0.value)") }
     }
 
     private func walLevel() throws -> [Entry] {
         if try SlotFiles(instance: instance).present().contains(where: \.isLogical) {
             return [("wal_level", "logical")]
         }
-        return try filed("wal_level") == "minimal" ? [("wal_level", "replica")] : []
+        return try valueFromConfigFiles("wal_level") == "minimal" ? [("wal_level", "replica")] : []
     }
 
     /// Returns overrides for `hba_file` and `ident_file` if these do not point into the data directory. The
     /// operator's configuration may still name the files that were used before the data was adopted.
     private func ruleFiles() throws -> [Entry] {
         try [("hba_file", "pg_hba.conf"), ("ident_file", "pg_ident.conf")].compactMap { key, name in
-            let path = try filed(key)
+            let path = try valueFromConfigFiles(key)
             let isUsual =
                 path.hasSuffix("/" + name) && Files.isSame(Files.directory(of: path), instance.dataDirectory)
             return isUsual ? nil : (key, instance.data(name))

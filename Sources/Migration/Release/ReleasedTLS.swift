@@ -26,19 +26,21 @@ struct ReleasedTLS {
     ]
 
     init(_ member: ReleasedMember) throws {
-        let own = OperatorTLS(member.instance)
+        let own = OperatorTLSSettings(member.instance)
         if let security = member.document.security, security.tls != .off {
             try issue(security, own, member)
         } else if let tls = member.instance.replicationTLS, let given = member.certificateFiles {
             try copy(given, isRequired: tls.isRequired)
         }
-        restored = OperatorTLS.replaceable.compactMap { name in
+        restored = OperatorTLSSettings.replaceable.compactMap { name in
             settings.contains { $0.key == name } ? nil : own.altered[name].map { (name, $0) }
         }
     }
 
-    private mutating func issue(_ security: Security, _ own: OperatorTLS, _ member: ReleasedMember) throws {
-        let authority = ClusterAuthority(security.keys)
+    private mutating func issue(
+        _ security: SecurityConfiguration, _ own: OperatorTLSSettings, _ member: ReleasedMember
+    ) throws {
+        let authority = ClusterCertificateAuthority(security.keys)
         let plan = try TLSPlan(security.tls, own, member.plain, isRunning: false)
         notes += plan.failures
         settings = [("ssl", "on")]
@@ -68,8 +70,9 @@ struct ReleasedTLS {
     }
 
     private mutating func copy(_ given: ReleasedMember.CertificateFiles, isRequired: Bool) throws {
-        files[Self.serverName] = try OperatorTLS.text(of: given.certificate) + OperatorTLS.text(of: given.key)
-        files[Self.authorityName] = try OperatorTLS.text(of: given.authorities)
+        files[Self.serverName] =
+            try OperatorTLSSettings.text(of: given.certificate) + OperatorTLSSettings.text(of: given.key)
+        files[Self.authorityName] = try OperatorTLSSettings.text(of: given.authorities)
         settings = [
             ("ssl", "on"), ("ssl_cert_file", Self.serverName), ("ssl_key_file", Self.serverName),
             ("ssl_ca_file", Self.authorityName), ("ssl_crl_file", ""), ("ssl_crl_dir", ""),

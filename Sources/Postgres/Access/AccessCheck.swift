@@ -2,7 +2,7 @@ internal import Platform
 public import Supervision
 
 /// A hypothetical login, for which `matriarch access check` reports whether the access rules allow it.
-public struct AccessQuestion: Sendable {
+public struct AccessCheckRequest: Sendable {
     let user: String
     /// The name of the database. It is nil for a physical replication connection.
     let database: String?
@@ -43,7 +43,7 @@ extension PostgresInstance {
     ///
     /// - Parameter members: The addresses of the members that run no Postgres, keyed by member name.
     public func decision(
-        on question: AccessQuestion, _ policy: AccessPolicy?, withoutData members: [String: String] = [:]
+        on question: AccessCheckRequest, _ policy: AccessPolicy?, withoutData members: [String: String] = [:]
     ) throws -> AccessDecision {
         var decision = try plainDecision(on: question, policy)
         guard policy?.dependsOnAddress == true, !members.isEmpty else { return decision }
@@ -56,22 +56,24 @@ extension PostgresInstance {
     /// The result can differ because a local client of such a member is matched by two addresses: its
     /// loopback address and the member's own address.
     private func exceptions(
-        to decision: AccessDecision, _ question: AccessQuestion, _ members: [String: String]
+        to decision: AccessDecision, _ question: AccessCheckRequest, _ members: [String: String]
     ) throws -> [String] {
         guard let address = question.address else { return [] }
-        let rules = try HBARule.all(in: try Files.readText(AccessRules.hbaFile(self)))
-        let classes = try Files.readText(LoopbackClasses.file(self))
+        let rules = try HBARule.all(in: try Files.readText(AccessFileGenerator.hbaFile(self)))
+        let classes = try Files.readText(LocalClientAliases.file(self))
         let matcher = try AccessMatcher(self, until: .after(.seconds(3)))
-        let own = OwnNetworks(named: HostAddresses.lastWritten(for: self))
+        let own = ResolvedNetworks(named: HostAddressCache.lastWritten(for: self))
         var remarks: [String] = []
         for (member, host) in members.sorted(by: { $0.key < $1.key }) {
             let isMachine = own.addresses(ofMemberAt: host).contains(address)
             for client in isMachine ? IPNetwork.localhost : [address] {
-                guard let alias = LoopbackClasses.alias(of: client, on: member, in: classes) else { continue }
+                guard let alias = LocalClientAliases.alias(of: client, on: member, in: classes) else {
+                    continue
+                }
                 let rule = try matcher.firstRule(
                     of: rules, user: question.user, database: question.database, address: alias,
                     tls: question.tls)
-                let line = rule.flatMap { ClientRules.origin(of: $0.line) }
+                let line = rule.flatMap { ParsedAccessRules.origin(of: $0.line) }
                 guard line != decision.line else { continue }
                 let verdict = rule?.isReject == false ? "allowed" : "refused"
                 let cause = line.map { " by line \($0) (\(rule?.method ?? ""))" } ?? ""
@@ -83,14 +85,15 @@ extension PostgresInstance {
         return remarks
     }
 
-    private func plainDecision(on question: AccessQuestion, _ policy: AccessPolicy?) throws -> AccessDecision
+    private func plainDecision(on question: AccessCheckRequest, _ policy: AccessPolicy?) throws
+        -> AccessDecision
     {
-        let generated = try Files.readText(AccessRules.hbaFile(self))
+        let generated = try Files.readText(AccessFileGenerator.hbaFile(self))
         let rule = try AccessMatcher(self, until: .after(.seconds(3))).firstRule(
             of: try HBARule.all(in: generated), user: question.user, database: question.database,
             address: question.address, tls: question.tls)
-        guard let rule else { return AccessDecision(remark: AccessRules.failure(in: generated)) }
-        let number = ClientRules.origin(of: rule.line)
+        guard let rule else { return AccessDecision(remark: AccessFileGenerator.failure(in: generated)) }
+        let number = ParsedAccessRules.origin(of: rule.line)
         let written = try AccessLine.all(in: policy?.rules ?? "").first {
             $0.number == number && $0.fields == rule.line.fields
         }
@@ -98,7 +101,7 @@ extension PostgresInstance {
             question.address != nil && !rule.isReject
             && (rule.method == "ident" || (policy != nil && number == nil))
         return AccessDecision(
-            allowed: !rule.isReject, line: number, text: (written ?? rule.line).forEverybody,
+            allowed: !rule.isReject, line: number, text: (written ?? rule.line).redactedText,
             method: rule.method,
             remark: isDirectOnly
                 ? "this applies only to direct connections to port \(port), not to those through a proxy"
@@ -108,13 +111,13 @@ extension PostgresInstance {
     /// Returns the contents of the generated pg_hba.conf and pg_ident.conf. Secrets in the rules are masked
     /// unless `showsSecrets` is true.
     public func effectiveAccess(showsSecrets: Bool) throws -> (rules: String, ident: String) {
-        let rules = try Files.readText(AccessRules.hbaFile(self))
-        let ident = try Files.readText(AccessRules.identFile(self))
+        let rules = try Files.readText(AccessFileGenerator.hbaFile(self))
+        let ident = try Files.readText(AccessFileGenerator.identFile(self))
         if showsSecrets { return (rules, ident) }
         // Comments are kept, because the agent wrote all comments in this file and they contain no secrets.
         let masked = try AccessLine.all(in: rules).map { line in
-            line.forEverybody + (line.comment.map { (line.fields.isEmpty ? "#" : "  #") + $0 } ?? "")
+            line.redactedText + (line.comment.map { (line.fields.isEmpty ? "#" : "  #") + $0 } ?? "")
         }
-        return (AccessRules.text(masked), ident)
+        return (AccessFileGenerator.text(masked), ident)
     }
 }

@@ -7,15 +7,15 @@ internal import Supervision
 /// Include directives and `@file` name lists are replaced by the contents of the files that they refer to.
 public struct AccessFile: Hashable, Codable, Sendable {
     /// Maps a run of lines in the flattened text back to their source file. Line `start` of the text is line
-    /// `line` of `file`, and the following lines correspond in the same way until the next `Origin`.
-    private struct Origin: Hashable, Codable {
+    /// `line` of `file`, and the following lines correspond in the same way until the next `SourceLineMapping`.
+    private struct SourceLineMapping: Hashable, Codable {
         let start: Int
         let file: String
         let line: Int
     }
 
     public private(set) var text = ""
-    private var origins: [Origin] = []
+    private var origins: [SourceLineMapping] = []
     private var lineCount = 0
     private var fileCount = 0
 
@@ -34,7 +34,7 @@ public struct AccessFile: Hashable, Codable, Sendable {
     /// Reads the file at `path` and all files that it includes, with the permissions of the calling process.
     /// A relative path inside a file is resolved against that file's directory.
     public init(path: String) throws(AccessError) {
-        origins = [Origin(start: 1, file: path, line: 1)]
+        origins = [SourceLineMapping(start: 1, file: path, line: 1)]
         try append(path, depth: 0, namedAt: nil)
     }
 
@@ -51,9 +51,9 @@ public struct AccessFile: Hashable, Codable, Sendable {
     }
 
     /// The file and line at which a rule or a reference to another file appears.
-    private typealias Mention = (file: String, line: Int)
+    private typealias FileLocation = (file: String, line: Int)
 
-    private mutating func append(_ path: String, depth: Int, namedAt: Mention?) throws(AccessError) {
+    private mutating func append(_ path: String, depth: Int, namedAt: FileLocation?) throws(AccessError) {
         for var line in try lines(of: path, depth: depth, namedAt: namedAt) {
             let here = (file: path, line: line.number)
             if line.fields.count == 2, let keyword = line.fields[0].first?.value,
@@ -81,10 +81,12 @@ public struct AccessFile: Hashable, Codable, Sendable {
         }
     }
 
-    private mutating func add(_ lines: [String], from place: Mention) throws(AccessError) {
+    private mutating func add(_ lines: [String], from place: FileLocation) throws(AccessError) {
         let start = lineCount + 1
         let follows = origins.last.map { $0.file == place.file && $0.line + start - $0.start == place.line }
-        if follows != true { origins.append(Origin(start: start, file: place.file, line: place.line)) }
+        if follows != true {
+            origins.append(SourceLineMapping(start: start, file: place.file, line: place.line))
+        }
         for line in lines { text += line + "\n" }
         lineCount += lines.count
         if text.utf8.count > AccessPolicy.mostBytes {
@@ -93,9 +95,9 @@ public struct AccessFile: Hashable, Codable, Sendable {
     }
 
     private mutating func expand(
-        _ words: [AccessWord], depth: Int, at place: Mention
-    ) throws(AccessError) -> [AccessWord] {
-        var expanded: [AccessWord] = []
+        _ words: [AccessFileToken], depth: Int, at place: FileLocation
+    ) throws(AccessError) -> [AccessFileToken] {
+        var expanded: [AccessFileToken] = []
         for word in words {
             guard let name = word.file else {
                 expanded.append(word)
@@ -125,7 +127,7 @@ public struct AccessFile: Hashable, Codable, Sendable {
     }
 
     private static func files(
-        _ keyword: String, _ path: String, namedAt place: Mention
+        _ keyword: String, _ path: String, namedAt place: FileLocation
     ) throws(AccessError) -> [String] {
         if keyword == "include" { return [path] }
         if keyword == "include_if_exists" { return access(path, F_OK) != 0 && errno == ENOENT ? [] : [path] }
@@ -139,7 +141,7 @@ public struct AccessFile: Hashable, Codable, Sendable {
     }
 
     private mutating func lines(
-        of path: String, depth: Int, namedAt place: Mention?
+        of path: String, depth: Int, namedAt place: FileLocation?
     ) throws(AccessError) -> [AccessLine] {
         func failure(_ reason: String) -> AccessError {
             guard let place else { return AccessError(file: path, reason) }

@@ -1,5 +1,5 @@
 /// One token of a line in pg_hba.conf or pg_ident.conf.
-struct AccessWord: Hashable {
+struct AccessFileToken: Hashable {
     /// The token exactly as it was written, including its double quotes.
     let raw: String
     let value: String
@@ -31,7 +31,7 @@ struct AccessWord: Hashable {
 
     /// Whether the token equals `name` byte for byte, as Postgres compares names. Swift's `==` would also
     /// accept a different Unicode encoding of the same characters.
-    func spells(_ name: String) -> Bool { value.utf8.elementsEqual(name.utf8) }
+    func equalsBytewise(_ name: String) -> Bool { value.utf8.elementsEqual(name.utf8) }
 
     private func rest(after sign: Unicode.Scalar) -> String? {
         value.unicodeScalars.first == sign ? String(value.unicodeScalars.dropFirst()) : nil
@@ -46,7 +46,7 @@ package struct AccessLine {
     /// The physical lines exactly as they were written.
     let source: [String]
     /// The fields of the line. Tokens that are separated by commas belong to the same field.
-    var fields: [[AccessWord]] = []
+    var fields: [[AccessFileToken]] = []
     /// The text after `#`. It is nil if the line has no comment.
     var comment: String?
     /// The text before `#`, with continuation lines joined into one line.
@@ -98,7 +98,7 @@ package struct AccessLine {
         code = end.map { String(decoding: bytes[...$0], as: UTF8.self) } ?? ""
     }
 
-    private func word(from rest: inout ArraySlice<UInt8>) throws(AccessError) -> AccessWord {
+    private func word(from rest: inout ArraySlice<UInt8>) throws(AccessError) -> AccessFileToken {
         var (raw, value, bare): ([UInt8], [UInt8], [UInt8]) = ([], [], [])
         var (isInQuotes, hasJustClosed) = (false, false)
         while let byte = rest.first {
@@ -118,7 +118,7 @@ package struct AccessLine {
                     + "part of a name: write plain spaces and straight double quotes"
             )
         }
-        return AccessWord(
+        return AccessFileToken(
             raw: String(decoding: raw, as: UTF8.self), value: .init(decoding: value, as: UTF8.self))
     }
 
@@ -128,15 +128,17 @@ package struct AccessLine {
         scalar.properties.isWhitespace || [0x200B, 0xFEFF, 0x201C, 0x201D, 0x201E].contains(scalar.value)
     }
 
-    static func text(of fields: [[AccessWord]]) -> String {
+    static func text(of fields: [[AccessFileToken]]) -> String {
         fields.map { $0.map(\.raw).joined(separator: ",") }.joined(separator: "  ")
     }
 
     /// The line with its comment removed and its secrets masked, so that any user may see it.
-    var forEverybody: String {
+    var redactedText: String {
         guard fields.joined().contains(where: \.isSecret) else { return code }
         let masked = fields.map { field in
-            field.map { $0.isSecret ? AccessWord(raw: "\($0.name)=\(AccessWord.mask)", value: "") : $0 }
+            field.map {
+                $0.isSecret ? AccessFileToken(raw: "\($0.name)=\(AccessFileToken.mask)", value: "") : $0
+            }
         }
         return Self.text(of: masked)
     }

@@ -4,14 +4,14 @@ package import Platform
 /// Postgres about role membership and regular expressions, but only when a rule uses them.
 package final class AccessMatcher {
     private let instance: PostgresInstance
-    private var own: OwnNetworks
+    private var own: ResolvedNetworks
     private let deadline: Deadline
     private var session: Connection?
     private var groups: [String: [String]] = [:]
 
     package init(_ instance: PostgresInstance, until deadline: Deadline) throws {
         (self.instance, self.deadline) = (instance, deadline)
-        own = try OwnNetworks.read()
+        own = try ResolvedNetworks.read()
     }
 
     package func query(_ statement: String, _ values: [String?] = []) throws -> Connection.Rows {
@@ -58,8 +58,8 @@ package final class AccessMatcher {
         }
     }
 
-    private func matches(_ word: AccessWord, _ name: String) throws -> Bool {
-        guard let pattern = word.pattern else { return word.spells(name) }
+    private func matches(_ word: AccessFileToken, _ name: String) throws -> Bool {
+        guard let pattern = word.pattern else { return word.equalsBytewise(name) }
         return try query(#"select $1::text collate "C" ~ $2::text"#, [name, pattern]).value == "t"
     }
 
@@ -82,7 +82,8 @@ package final class AccessMatcher {
     /// of its networks that is not completely blocked by earlier `reject` rules.
     ///
     /// - Parameter user: The name of the role, or nil to find the rules that admit any role.
-    func openings(in rules: [HBARule], for user: String?) throws -> [(rule: HBARule, network: IPNetwork)] {
+    func allowingRules(in rules: [HBARule], for user: String?) throws -> [(rule: HBARule, network: IPNetwork)]
+    {
         own.resolve(rules)
         var rejects: [HBARule] = []
         var openings: [(rule: HBARule, network: IPNetwork)] = []
@@ -119,7 +120,7 @@ package final class AccessMatcher {
             select rolname, rolpassword is not null from pg_authid
             where rolsuper and rolcanlogin and rolname <> $1::text order by 1 limit 20
             """
-        let admin = AccessRules.adminRole(of: instance) ?? instance.adminRole
+        let admin = AccessFileGenerator.adminRole(of: instance) ?? instance.adminRole
         return try query(statement, [admin]).cells.map { ($0[0] ?? "", $0[1] == "t") }
     }
 }

@@ -51,6 +51,6 @@ public struct AccessListing: Codable, Sendable {
         (rules, ident) = (policy?.rules ?? AccessPolicy.defaultRules(peerRole: peerRole), policy?.ident ?? "")
         (isDefault, isRedacted) = (policy == nil, policy != nil && !showsSecrets)
         guard isRedacted else { return }
-        (rules, ident) = (try AccessPolicy.forEverybody(rules), try AccessPolicy.forEverybody(ident))
+        (rules, ident) = (try AccessPolicy.redactedText(rules), try AccessPolicy.redactedText(ident))
     }
 }

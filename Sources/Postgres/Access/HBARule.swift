@@ -2,7 +2,7 @@
 /// authentication options is left to Postgres.
 package struct HBARule {
     /// The connection type, which is the first field of a rule.
-    package enum Kind: String, CaseIterable {
+    package enum ConnectionType: String, CaseIterable {
         case local, host, hostssl, hostnossl, hostgssenc, hostnogssenc
 
         /// Whether this connection type matches a TCP connection that has no GSSAPI encryption. `tls` says
@@ -24,16 +24,16 @@ package struct HBARule {
     }
 
     package let line: AccessLine
-    package let kind: Kind
+    package let kind: ConnectionType
     /// The rule's client address field. It is nil for a `local` rule.
     let address: Address?
     /// The fields after the address: the authentication method, followed by its options.
-    private let tail: [[AccessWord]]
+    private let tail: [[AccessFileToken]]
 
-    var databases: [AccessWord] { line.fields[1] }
-    var users: [AccessWord] { line.fields[2] }
+    var databases: [AccessFileToken] { line.fields[1] }
+    var users: [AccessFileToken] { line.fields[2] }
     package var method: String { tail[0][0].value }
-    var options: [AccessWord] { Array(tail.dropFirst().joined()) }
+    var options: [AccessFileToken] { Array(tail.dropFirst().joined()) }
     package var isReject: Bool { method == "reject" }
     var hostName: String? { if case .name(let name) = address { name.lowercased() } else { nil } }
 
@@ -53,10 +53,10 @@ package struct HBARule {
 
     init(_ line: AccessLine) throws(AccessError) {
         func wrong(_ reason: String) -> AccessError { AccessError(line: line.number, reason) }
-        guard line.fields[0].count == 1, let kind = Kind(rawValue: line.fields[0][0].value) else {
+        guard line.fields[0].count == 1, let kind = ConnectionType(rawValue: line.fields[0][0].value) else {
             // The error message does not repeat the invalid word, because the word may be the end of a
             // password that was wrapped onto a line of its own.
-            let kinds = Kind.allCases.map(\.rawValue).joined(separator: ", ")
+            let kinds = ConnectionType.allCases.map(\.rawValue).joined(separator: ", ")
             throw wrong("invalid connection type: a rule begins with one of \(kinds)")
         }
         let form = "\(kind) DATABASE USER \(kind == .local ? "" : "ADDRESS ")METHOD [OPTIONS]"
@@ -78,7 +78,7 @@ package struct HBARule {
     }
 
     private static func address(
-        from rest: inout ArraySlice<[AccessWord]>, line: Int
+        from rest: inout ArraySlice<[AccessFileToken]>, line: Int
     ) throws(AccessError) -> Address {
         let field = rest.removeFirst()
         guard field.count == 1 else {
@@ -115,7 +115,7 @@ package struct HBARule {
     }
 
     /// Returns the client networks that the rule matches. The result is empty for a `local` rule.
-    func networks(_ own: OwnNetworks) -> [IPNetwork] {
+    func networks(_ own: ResolvedNetworks) -> [IPNetwork] {
         switch address {
         case .all: IPNetwork.everywhere
         case .samehost: own.hosts
@@ -127,7 +127,7 @@ package struct HBARule {
     }
 
     /// Returns a warning message if the rule's host name resolves to no usable address, and nil otherwise.
-    package func unmatchedName(_ own: OwnNetworks) -> String? {
+    package func unmatchedName(_ own: ResolvedNetworks) -> String? {
         guard let hostName, networks(own).isEmpty else { return nil }
         return "\(hostName) matches no client: none of its addresses resolves back to this name in reverse "
             + "DNS"

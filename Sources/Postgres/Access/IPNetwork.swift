@@ -74,36 +74,36 @@ package struct IPNetwork: Hashable, Comparable, CustomStringConvertible {
 }
 
 /// The addresses that `samehost`, `samenet` and host names in pg_hba.conf resolve to on this machine.
-package struct OwnNetworks {
+package struct ResolvedNetworks {
     var hosts: [IPNetwork] = []
     var subnets: [IPNetwork] = []
-    var named: HostAddresses.Table = [:]
+    var named: HostAddressCache.AddressesByHostName = [:]
 
     /// Resolves the host names in `rules` and adds them to `named`. This call may block on DNS.
     mutating func resolve(_ rules: [HBARule]) {
         let missing = Set(rules.compactMap(\.hostName)).subtracting(named.keys)
-        named.merge(HostAddresses.table(of: missing)) { $1 }
+        named.merge(HostAddressCache.table(of: missing)) { $1 }
     }
 
     /// Resolves those member addresses in `hosts` that are host names, and adds them to `named`. This call
     /// may block on DNS.
     mutating func resolve(members hosts: some Sequence<String>) {
-        let names = hosts.filter { IPNetwork(address: $0) == nil }.map { HostAddresses.memberMark + $0 }
-        named.merge(HostAddresses.table(of: Set(names).subtracting(named.keys))) { $1 }
+        let names = hosts.filter { IPNetwork(address: $0) == nil }.map { HostAddressCache.memberMark + $0 }
+        named.merge(HostAddressCache.table(of: Set(names).subtracting(named.keys))) { $1 }
     }
 
     /// Returns the IP addresses of a member's machine, given the member's `node_address`. If a host name
     /// resolves to loopback addresses, they are left out, because they do not identify the member's machine.
     func addresses(ofMemberAt host: String) -> [IPNetwork] {
         if let address = IPNetwork(address: host) { return [address.unmapped] }
-        return named[HostAddresses.memberMark + host, default: []].filter { !$0.isLoopback }
+        return named[HostAddressCache.memberMark + host, default: []].filter { !$0.isLoopback }
     }
 
     /// Returns the IP addresses of a member's `node_address` as text. Loopback addresses are included,
     /// because members that share a machine connect to each other from loopback addresses.
     func numeric(_ host: String) -> [String] {
         if SocketAddress(host: host, port: 0) != nil { return [host] }
-        return named[HostAddresses.memberMark + host, default: []].map(\.host)
+        return named[HostAddressCache.memberMark + host, default: []].map(\.host)
     }
 
     /// Whether a network interface of this machine has the given numeric address. Every loopback address
@@ -114,17 +114,17 @@ package struct OwnNetworks {
         return try read().hosts.contains(wanted)
     }
 
-    package static func read(for rules: [HBARule]) throws(SystemError) -> OwnNetworks {
+    package static func read(for rules: [HBARule]) throws(SystemError) -> ResolvedNetworks {
         var own = try read()
         own.resolve(rules)
         return own
     }
 
-    static func read() throws(SystemError) -> OwnNetworks {
+    static func read() throws(SystemError) -> ResolvedNetworks {
         var list: UnsafeMutablePointer<ifaddrs>?
         try system("getifaddrs") { getifaddrs(&list) }
         defer { freeifaddrs(list) }
-        var own = OwnNetworks()
+        var own = ResolvedNetworks()
         var entry = list
         while let current = entry?.pointee {
             entry = current.ifa_next

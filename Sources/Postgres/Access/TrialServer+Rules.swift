@@ -7,7 +7,7 @@ extension TrialServer {
     ///
     /// - Returns: The reason why the rules could not be tested, or nil if Postgres loaded them.
     /// - Throws: The first error that Postgres found in the rules or maps.
-    package func obstacle(toLoading client: ClientRules) throws(AccessError) -> String? {
+    package func obstacle(toLoading client: ParsedAccessRules) throws(AccessError) -> String? {
         let refusal: AccessError?
         do {
             refusal = try inDirectory { directory in
@@ -22,7 +22,7 @@ extension TrialServer {
         return nil
     }
 
-    private func writeSettings(in directory: String, for client: ClientRules) throws {
+    private func writeSettings(in directory: String, for client: ParsedAccessRules) throws {
         var settings = [("max_connections", "10")]
         // Postgres checks the validator of an `oauth` rule against this setting, so the trial server needs
         // the member's value.
@@ -32,19 +32,21 @@ extension TrialServer {
         }
         try Files.replace(
             directory + "/postgresql.conf",
-            AccessRules.text(settings.map { "\($0) = '\($1.escaped("\\'"))'" }))
+            AccessFileGenerator.text(settings.map { "\($0) = '\($1.escaped("\\'"))'" }))
     }
 
     /// Returns the first error that Postgres finds in the rules or maps, or nil if both load. Some of
     /// Postgres's messages have no line number, so the faulty line is found by bisection.
-    private func firstError(_ client: ClientRules, in directory: String) throws -> AccessError? {
+    private func firstError(_ client: ParsedAccessRules, in directory: String) throws -> AccessError? {
         let (hba, ident) = (client.hbaLines, client.identLines)
         func failure(aboutFirst count: Int) throws -> String? {
             // Postgres refuses a pg_hba.conf that has no rules, so the file always begins with a dummy rule.
             try Files.replace(
-                directory + "/pg_hba.conf", AccessRules.text(["local all all reject"] + hba.prefix(count)))
+                directory + "/pg_hba.conf",
+                AccessFileGenerator.text(["local all all reject"] + hba.prefix(count)))
             try Files.replace(
-                directory + "/pg_ident.conf", AccessRules.text(Array(ident.prefix(max(0, count - hba.count))))
+                directory + "/pg_ident.conf",
+                AccessFileGenerator.text(Array(ident.prefix(max(0, count - hba.count))))
             )
             return try start(in: directory)
         }

@@ -70,22 +70,22 @@ public struct AccountOutcome: Hashable, Codable, Sendable {
         failure.map { PostgresError(Self.kinds[$0.kind] ?? .server(SQLState($0.kind)), $0.doing, $0.message) }
     }
 
-    public var users: [Accounts.User] {
+    public var users: [AccountManager.User] {
         entries.map {
-            Accounts.User(username: $0.name, superuser: $0.isSuperuser == true, databases: $0.related)
+            AccountManager.User(username: $0.name, superuser: $0.isSuperuser == true, databases: $0.related)
         }
     }
 
-    public var databases: [Accounts.Database] {
+    public var databases: [AccountManager.Database] {
         entries.map {
-            Accounts.Database(
+            AccountManager.Database(
                 name: $0.name, owner: $0.owner ?? "", bytes: $0.bytes ?? 0, size: $0.size ?? "",
                 users: $0.related)
         }
     }
 }
 
-extension Accounts {
+extension AccountManager {
     public func perform(_ request: AccountRequest) throws(PostgresError) -> AccountOutcome {
         var outcome = AccountOutcome()
         let name = request.name

@@ -37,7 +37,7 @@ struct AffectedRelations {
 
     /// Instructions for the operator, with the `REINDEX` statements for the first affected database. The
     /// indexes of exclusion constraints come last, because only their rebuild blocks the table.
-    var rebuilding: String {
+    var rebuildInstructions: String {
         let (database, indexes) = all[0]
         let (plain, exclusions) = (indexes.filter { !$0.isExclusion }, indexes.filter(\.isExclusion))
         let concurrent =

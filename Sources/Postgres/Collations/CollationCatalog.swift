@@ -182,7 +182,7 @@ struct CollationCatalog {
     /// Returns the server's next OID and next transaction ID. This works only on a primary, because it
     /// consumes one OID.
     static func now(by session: Connection, until deadline: Deadline) throws(PostgresError)
-        -> CollationRecord.Moment
+        -> CollationRecord.OIDAndXID
     {
         let row = try session.query(
             "select pg_nextoid('pg_class', 'oid', 'pg_class_oid_index'), "
@@ -191,17 +191,17 @@ struct CollationCatalog {
         guard let oid = row?[0].flatMap({ UInt32($0) }), let xid = row?[1].flatMap({ UInt32($0) }) else {
             throw .refused("asking for the next OID", "Postgres returned no valid OID and transaction ID")
         }
-        return CollationRecord.Moment(oid: oid, xid: xid)
+        return CollationRecord.OIDAndXID(oid: oid, xid: xid)
     }
 
-    func now() throws(PostgresError) -> CollationRecord.Moment {
+    func now() throws(PostgresError) -> CollationRecord.OIDAndXID {
         try Self.now(by: session, until: .after(timeout))
     }
 
     /// Returns the indexes and partitioned tables that rely on one of the collation aspects in `uses`.
     func relations(relyingOn uses: [CollationUse]) throws(PostgresError) -> [Relation] {
         try relations(
-            uses.map { ($0, CollationRecord.Moment(oid: 0, xid: 0)) },
+            uses.map { ($0, CollationRecord.OIDAndXID(oid: 0, xid: 0)) },
             where: "relkind in ('i', "
                 + "'p')")
     }
@@ -222,7 +222,7 @@ struct CollationCatalog {
         return try relations(changes, where: condition)
     }
 
-    private func relations(_ changes: [(CollationUse, CollationRecord.Moment)], where condition: String)
+    private func relations(_ changes: [(CollationUse, CollationRecord.OIDAndXID)], where condition: String)
         throws(PostgresError) -> [Relation]
     {
         if changes.isEmpty { return [] }

@@ -9,7 +9,7 @@ internal import Platform
 /// its own collations with the record, even while no primary is running.
 struct CollationRecord: Codable, Equatable {
     /// A fingerprint of how one aspect of a collation, such as its sort order, behaves on one machine.
-    struct Behaviour: Codable, Equatable {
+    struct CollationFingerprint: Codable, Equatable {
         /// The version that the collation's library reports; nil when it reports none.
         var version: String?
         /// A hash of the results that the collation gives for a fixed sample of text.
@@ -17,28 +17,28 @@ struct CollationRecord: Codable, Equatable {
 
         /// Whether the two fingerprints describe the same behaviour. If both have a version, the versions
         /// must be equal too, because the text sample can't reveal every change of the sort order.
-        func matches(_ other: Behaviour) -> Bool {
+        func matches(_ other: CollationFingerprint) -> Bool {
             digest == other.digest && (version == nil || other.version == nil || version == other.version)
         }
     }
 
     /// A point in time, expressed as the server's next OID and next transaction ID. An index that is built
     /// after this point has a later `relfilenode`, and its row in `pg_class` has a later `xmin`.
-    struct Moment: Codable, Equatable {
+    struct OIDAndXID: Codable, Equatable {
         var oid: UInt32
         var xid: UInt32
 
         /// Whether this moment is recent enough to tell old indexes from new ones. Both counters wrap around,
         /// so a moment that lies too far before `now` would make every index look old.
-        func isComparable(with now: Moment) -> Bool { max(now.oid &- oid, now.xid &- xid) < 1 << 30 }
+        func isComparable(with now: OIDAndXID) -> Bool { max(now.oid &- oid, now.xid &- xid) < 1 << 30 }
     }
 
     /// The recorded state of one aspect of one collation.
     struct Entry: Codable, Equatable {
-        var behaviour: Behaviour
+        var behaviour: CollationFingerprint
         /// The moment at which the behaviour last changed. Indexes that were built earlier must be rebuilt.
         /// The value is nil when no such index is left.
-        var changedAt: Moment?
+        var changedAt: OIDAndXID?
         /// The earlier versions of this collation for which a rebuild of the indexes has already been
         /// requested. PostgreSQL's catalogs may still show such a version, and that must not count as another
         /// change.
@@ -65,7 +65,8 @@ struct CollationRecord: Codable, Equatable {
     /// changed, the entry also stores the moment of the change.
     ///
     /// - Parameter now: Returns the current moment. It is called only if the collation has changed.
-    mutating func observe<Failure>(_ use: CollationUse, now: () throws(Failure) -> Moment) throws(Failure) {
+    mutating func observe<Failure>(_ use: CollationUse, now: () throws(Failure) -> OIDAndXID) throws(Failure)
+    {
         var entry = entries[use.key] ?? Entry(behaviour: use.behaviour)
         var hasChanged = !entry.behaviour.matches(use.behaviour)
         if hasChanged, let former = entry.behaviour.version, !entry.outdatedVersions.contains(former) {

@@ -28,7 +28,7 @@ struct CollationUse: Equatable {
     let oid: String
     /// The name of the locale and its provider, as shown in messages.
     let locale: String
-    var behaviour: CollationRecord.Behaviour
+    var behaviour: CollationRecord.CollationFingerprint
     /// The collation version that PostgreSQL's catalog has recorded, if it differs from the version of this
     /// machine's library; otherwise nil.
     var outdatedVersion: String?

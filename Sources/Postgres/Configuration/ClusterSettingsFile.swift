@@ -35,7 +35,7 @@ package struct ClusterSettingsFile {
     /// Reverts the file to the values with which Postgres last started successfully.
     ///
     /// - Returns: The lines that the revert removed from the file.
-    func goBack() throws -> [String] {
+    func revertToProvenValues() throws -> [String] {
         let (wanted, proven) = (try text(path), try text(provenPath))
         _ = try Files.replaceIfDifferent(path, proven)
         let kept = proven.split(separator: "\n")

@@ -12,7 +12,7 @@ struct DefaultSettings {
     /// requests from the upstream server.
     private static let streamKey = "matriarch.stream_timeout"
 
-    /// The name of a marker setting. The marker is in the agent's file while `KeptSettings` holds a
+    /// The name of a marker setting. The marker is in the agent's file while `PreservedAdoptedSettings` holds a
     /// `max_slot_wal_keep_size`, which `matriarch adopt` of release 0.4 stored there. That stored value takes
     /// precedence over postgresql.conf.
     private static let keptKey = "matriarch.kept_slot_limit"
@@ -53,7 +53,7 @@ struct DefaultSettings {
     /// operator has not set, and the agent's custom settings. ALTER SYSTEM values need no check here, because
     /// they override the agent's file anyway.
     func unset(under configuration: ManagedConfiguration) throws -> [(String, String)] {
-        let kept = try KeptSettings(of: instance).values.filter { $0.key == Self.slotLimitKey }
+        let kept = try PreservedAdoptedSettings(of: instance).values.filter { $0.key == Self.slotLimitKey }
         let filed = SettingLine.operatorValues(in: instance.data("postgresql.conf"))
         func shared(_ name: String) -> String? { configuration.settings.first { $0.name == name }?.value }
         let asked = shared("wal_receiver_timeout")?.filter { $0.isLetter || $0.isNumber || $0 == "." }

@@ -55,14 +55,14 @@ package struct ManagedSettings {
     }
 
     /// The managed settings for which an adopted data directory may keep its original value (see
-    /// `KeptSettings`).
+    /// `PreservedAdoptedSettings`).
     private static let keepable: Set = [
         "password_encryption", "superuser_reserved_connections",
         "tcp_keepalives_count", "tcp_keepalives_idle", "tcp_keepalives_interval", "wal_keep_size",
     ]
 
     private func withKept(_ settings: [(String, String)]) throws(SystemError) -> [(String, String)] {
-        let kept = try KeptSettings(of: instance).values.filter { Self.keepable.contains($0.key) }
+        let kept = try PreservedAdoptedSettings(of: instance).values.filter { Self.keepable.contains($0.key) }
         return settings.map { ($0.0, kept[$0.0] ?? $0.1) }
     }
 
@@ -70,10 +70,10 @@ package struct ManagedSettings {
     /// member's data directory. The prediction assumes that there is no synchronous standby.
     ///
     /// - Parameter assigned: The settings that the operator has set. The agent applies no default to these.
-    package func foreseen(
+    package func predictedValues(
         lease: Duration, for data: PostgresInstance, isPrimary: Bool, assigned: [String: String]
     ) throws -> [String: String] {
-        let terms = Terms(syncStandbys: "")
+        let terms = ReloadableSettingInputs(syncStandbys: "")
         let defaults = try DefaultSettings(instance: data).all(lease: lease, isPrimary: isPrimary)
         let all =
             Self.fixed.map { ($0.key, $0.value(instance)) }
@@ -87,7 +87,7 @@ package struct ManagedSettings {
 
     /// The name of a managed setting, and a function that computes the setting's value from an input of type
     /// `Facts`.
-    private struct Entry<Facts>: Sendable {
+    private struct ManagedSettingDefinition<Facts>: Sendable {
         let key: String
         let value: @Sendable (Facts) -> String
 
@@ -97,60 +97,61 @@ package struct ManagedSettings {
         }
     }
 
-    private static let fixed: [Entry<PostgresInstance>] = [
-        Entry("port") { String($0.port) },
-        Entry("listen_addresses") { $0.listenAddressesWithAliasEntry },
-        Entry("unix_socket_directories") { $0.socketDirectory },
-        Entry("hba_file") { AccessRules.hbaFile($0) },
-        Entry("ident_file") { AccessRules.identFile($0) },
-        Entry("cluster_name") { $0.clusterName },
-        Entry("wal_log_hints", "on"),
-        Entry("hot_standby", "on"),
-        Entry("restart_after_crash", "off"),
-        Entry("fsync", "on"),
-        Entry("full_page_writes", "on"),
-        Entry("update_process_title", "on"),
+    private static let fixed: [ManagedSettingDefinition<PostgresInstance>] = [
+        ManagedSettingDefinition("port") { String($0.port) },
+        ManagedSettingDefinition("listen_addresses") { $0.listenAddressesWithAliasEntry },
+        ManagedSettingDefinition("unix_socket_directories") { $0.socketDirectory },
+        ManagedSettingDefinition("hba_file") { AccessFileGenerator.hbaFile($0) },
+        ManagedSettingDefinition("ident_file") { AccessFileGenerator.identFile($0) },
+        ManagedSettingDefinition("cluster_name") { $0.clusterName },
+        ManagedSettingDefinition("wal_log_hints", "on"),
+        ManagedSettingDefinition("hot_standby", "on"),
+        ManagedSettingDefinition("restart_after_crash", "off"),
+        ManagedSettingDefinition("fsync", "on"),
+        ManagedSettingDefinition("full_page_writes", "on"),
+        ManagedSettingDefinition("update_process_title", "on"),
         // The agent needs pg_stat_activity, which is the only way to see whether a session is waiting or
         // idle.
-        Entry("track_activities", "on"),
-        Entry("superuser_reserved_connections", String(reservedConnections)),
-        Entry("recovery_target_timeline", "latest"),
+        ManagedSettingDefinition("track_activities", "on"),
+        ManagedSettingDefinition("superuser_reserved_connections", String(reservedConnections)),
+        ManagedSettingDefinition("recovery_target_timeline", "latest"),
         // The recovery targets are cleared. A target that is left over from a point-in-time restore would
         // stop replay on every standby at that point.
-        Entry("recovery_target", ""),
-        Entry("recovery_target_name", ""),
-        Entry("recovery_target_time", ""),
-        Entry("recovery_target_xid", ""),
-        Entry("recovery_target_lsn", ""),
+        ManagedSettingDefinition("recovery_target", ""),
+        ManagedSettingDefinition("recovery_target_name", ""),
+        ManagedSettingDefinition("recovery_target_time", ""),
+        ManagedSettingDefinition("recovery_target_xid", ""),
+        ManagedSettingDefinition("recovery_target_lsn", ""),
         // Standbys must get WAL only by streaming. An archive could supply WAL from an abandoned timeline. It
         // would also keep supplying WAL to a standby whose WAL position must stay fixed during a failover.
-        Entry("restore_command", ""),
+        ManagedSettingDefinition("restore_command", ""),
     ]
 
     /// The inputs from which the values of the `reloadable` settings are computed.
-    private struct Terms {
+    private struct ReloadableSettingInputs {
         let syncStandbys: String
         var keptMegabytes = ManagedSettings.keptMegabytes
     }
 
     /// The settings that the agent writes to matriarch.conf. They take effect at a reload.
-    private static let reloadable: [Entry<Terms>] = [
-        Entry("synchronous_standby_names") { $0.syncStandbys },
-        Entry("wal_retrieve_retry_interval", "100ms"),
-        Entry("wal_receiver_status_interval", "1s"),
-        Entry("wal_keep_size") { "\($0.keptMegabytes)MB" },
+    private static let reloadable: [ManagedSettingDefinition<ReloadableSettingInputs>] = [
+        ManagedSettingDefinition("synchronous_standby_names") { $0.syncStandbys },
+        ManagedSettingDefinition("wal_retrieve_retry_interval", "100ms"),
+        ManagedSettingDefinition("wal_receiver_status_interval", "1s"),
+        ManagedSettingDefinition("wal_keep_size") { "\($0.keptMegabytes)MB" },
         // With the kernel's default keepalive, a client whose machine is lost would hold its locks for two
         // hours.
-        Entry("tcp_keepalives_idle", "30"),
-        Entry("tcp_keepalives_interval", "10"),
-        Entry("tcp_keepalives_count", "3"),
-        Entry("password_encryption", "scram-sha-256"),
+        ManagedSettingDefinition("tcp_keepalives_idle", "30"),
+        ManagedSettingDefinition("tcp_keepalives_interval", "10"),
+        ManagedSettingDefinition("tcp_keepalives_count", "3"),
+        ManagedSettingDefinition("password_encryption", "scram-sha-256"),
     ]
 
     private func values(
-        _ configuration: ManagedConfiguration, _ level: CommitLevel, _ tuning: Tuning?
+        _ configuration: ManagedConfiguration, _ level: CommitLevel, _ tuning: TunedValues?
     ) throws -> [(String, String)] {
-        var terms = Terms(syncStandbys: Self.syncStandbys(configuration.synchronousStandbys))
+        var terms = ReloadableSettingInputs(
+            syncStandbys: Self.syncStandbys(configuration.synchronousStandbys))
         if let tuning { terms.keptMegabytes = min(terms.keptMegabytes, tuning.keptMegabytes) }
         // In a quorum mode the agent sets `synchronous_commit` even while there is no synchronous standby,
         // because a commit must then at least be flushed to the primary's own disk.
@@ -205,7 +206,7 @@ package struct ManagedSettings {
     /// - Returns: Whether anything changed, so that Postgres must reload.
     func write(_ configuration: ManagedConfiguration, _ level: CommitLevel = .on) throws -> Bool {
         var text = "# Written by matriarchd; changes are lost.\n"
-        text += CopyOrigin.secretLine(configuration, instance)
+        text += DataCopyOrigin.secretLine(configuration, instance)
         text += "include_if_exists '\(ClusterSettingsFile.name)'\n"
         let tuning = try TuningFile(instance: instance).tuning(for: configuration)
         for (key, value) in try values(configuration, level, tuning) { text += "\(key) = '\(value)'\n" }
@@ -214,14 +215,18 @@ package struct ManagedSettings {
         text += instance.replicationTLS(at: stage)?.includeLine ?? ""
         if stage != .off { text += TLSFiles(instance).includeLine }
         text += "include_if_exists 'matriarch_upstream.conf'\n"
-        text += "include_if_exists '\(SlotRecord.fileName)'\n"
-        if !Files.exists(instance.data(SlotRecord.fileName)) { try SlotRecord(instance: instance).write() }
+        text += "include_if_exists '\(SlotCopyRegistry.fileName)'\n"
+        if !Files.exists(instance.data(SlotCopyRegistry.fileName)) {
+            try SlotCopyRegistry(instance: instance).write()
+        }
         let shared = try ClusterSettingsFile(instance: instance).write(configuration.settings)
         let own = try Files.replaceIfDifferent(file, text)
         if configuration.backup != nil { try provideIdleCommand() }
         let included = try include()
         let tuned = try TuningFile(instance: instance).write(tuning)
-        let access = try SpareLogin.excluded { try AccessRules.write(configuration, instance) }
+        let access = try FallbackLogin.withAccessFilesLocked {
+            try AccessFileGenerator.write(configuration, instance)
+        }
         return shared || own || included || tuned || access
     }
 

@@ -7,7 +7,7 @@ internal import Platform
 /// SYSTEM takes precedence over all files, so it must be replaced. The user's value is then saved in
 /// postgresql.auto.conf as `matriarch.NAME`, so that clones and rewinds copy both values together.
 package struct SettingOverrides {
-    /// The name of the file that holds the overrides. Postgres reads it because the file of `SlotRecord`
+    /// The name of the file that holds the overrides. Postgres reads it because the file of `SlotCopyRegistry`
     /// includes it.
     package static let fileName = "matriarch_overrides.conf"
 
@@ -100,7 +100,7 @@ package struct SettingOverrides {
     private func write(_ lines: [String]) throws -> Bool {
         let head = "# Written by matriarchd. Do not edit: your changes would be overwritten."
         let isChanged = try Files.replaceIfDifferent(path, ([head] + lines).map { $0 + "\n" }.joined())
-        try SlotRecord.read(instance).write()
+        try SlotCopyRegistry.read(instance).write()
         return isChanged
     }
 }

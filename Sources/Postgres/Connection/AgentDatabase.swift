@@ -41,7 +41,7 @@ package struct AgentDatabase {
         let names = try session.query(Self.question, until: deadline).firstColumn
         let text = names.map { $0 + "\n" }.joined()
         if text != (try? Files.readText(file)) { try Files.replace(file, text) }
-        try SpareLogin(instance: instance).remember(by: session, until: deadline)
+        try FallbackLogin(instance: instance).remember(by: session, until: deadline)
     }
 
     /// Whether `session` is connected to the database `postgres`, and that database has a connection limit.
@@ -57,7 +57,7 @@ package struct AgentDatabase {
     /// borrow another database. This works only on a primary.
     ///
     /// - Returns: A new session in the spare database.
-    func leave(_ borrowed: Connection) throws(PostgresError) -> Connection {
+    func createSpareDatabase(_ borrowed: Connection) throws(PostgresError) -> Connection {
         let limit = Deadline.after(.seconds(60))
         let known = "select from pg_database where datname = $1"
         if try borrowed.query(known, [Self.spare], until: limit).cells.isEmpty {
@@ -80,7 +80,7 @@ extension Connection {
     /// Whether this session is in a database other than `postgres` and `matriarch_agent`. Callers must close
     /// such a session soon. While it is open, users can't drop or rename the database, or use it as a
     /// template.
-    var isBorrowed: Bool { ![AgentDatabase.usual, AgentDatabase.spare].contains(database) }
+    var isInForeignDatabase: Bool { ![AgentDatabase.usual, AgentDatabase.spare].contains(database) }
 
     /// Connects to the first database in `databases` that exists and accepts connections.
     ///
@@ -120,18 +120,18 @@ extension PostgresInstance {
         parameters["options"]? += SessionOptions.text(settings)
         do { return try openSession(with: parameters, until: deadline) } catch {
             guard error.state?.isLockout == true else { throw error }
-            return try SpareLogin(instance: self).open(parameters, after: error, until: deadline)
+            return try FallbackLogin(instance: self).open(parameters, after: error, until: deadline)
         }
     }
 
     /// Returns the session in `kept` if it still works. Otherwise opens a new session and stores it in
-    /// `kept`, unless the new session is in a borrowed database (see `Connection.isBorrowed`).
+    /// `kept`, unless the new session is in a borrowed database (see `Connection.isInForeignDatabase`).
     func session(keptIn kept: inout Connection?, _ settings: [String] = [], until deadline: Deadline)
         throws(PostgresError) -> Connection
     {
         if let kept, !kept.isBroken { return kept }
         let session = try openSession(settings, until: deadline)
-        kept = session.isBorrowed ? nil : session
+        kept = session.isInForeignDatabase ? nil : session
         return session
     }
 

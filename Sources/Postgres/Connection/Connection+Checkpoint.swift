@@ -20,7 +20,7 @@ extension Connection {
         let process = pid.flatMap { Int32($0) }.map(Checkpointer.init)
         let before = process?.writtenBytes
         let sent = send("checkpoint", [], isBinary: false)
-        _ = try Wait.run(timeout, every: .zero) { work throws(PostgresError) -> Bool? in
+        _ = try ProgressTimeout.run(timeout, every: .zero) { work throws(PostgresError) -> Bool? in
             guard isWanted() else { throw broken(.cancelled, "'checkpoint'") }
             _ = wait(for: Int16(POLLIN), until: min(deadline, .after(.milliseconds(100))))
             work.progress(to: process?.progress)

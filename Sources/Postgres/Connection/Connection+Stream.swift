@@ -7,7 +7,7 @@ internal import Supervision
 extension Connection {
     /// One row of a streamed query result, or the marker for the end of the result. A value is valid only
     /// inside the callback that receives it, because libpq's memory is freed afterwards.
-    struct Piece {
+    struct StreamedRow {
         fileprivate let result: OpaquePointer
 
         /// The command tag, such as "SELECT 3", if this piece marks the end of the result; nil if it is a
@@ -36,7 +36,7 @@ extension Connection {
     /// first WAL data. The connection can't be used afterwards.
     ///
     /// - Throws: The server's error, if the server refuses to stream from that position.
-    func tryStreaming(from position: Position, slot: String? = nil, until deadline: Deadline)
+    func tryStreaming(from position: WALPosition, slot: String? = nil, until deadline: Deadline)
         throws(PostgresError)
     {
         try streamWAL(from: position, slot: slot, until: deadline) { _ in false }
@@ -46,7 +46,7 @@ extension Connection {
     /// flushed that WAL. The connection can't be used afterwards.
     ///
     /// - Returns: The bytes, or nil if the server has already removed that WAL.
-    func readWAL(from position: Position, count: Int, until deadline: Deadline) throws(PostgresError)
+    func readWAL(from position: WALPosition, count: Int, until deadline: Deadline) throws(PostgresError)
         -> [UInt8]?
     {
         var bytes: [UInt8] = []
@@ -81,7 +81,7 @@ extension Connection {
     /// Streams WAL from `position`, and passes each chunk to `take`. Returns when `take` returns false, when
     /// the timeline ends, or when the deadline passes.
     private func streamWAL(
-        from position: Position, slot: String?, until deadline: Deadline,
+        from position: WALPosition, slot: String?, until deadline: Deadline,
         _ take: (UnsafeRawBufferPointer) -> Bool
     ) throws(PostgresError) {
         // The header of an XLogData message holds a type byte, two LSNs and a timestamp.
@@ -124,7 +124,7 @@ extension Connection {
     func stream(
         _ statement: String, _ values: [String?] = [], isBinary: Bool = false,
         until cancellation: Cancellation,
-        each take: (Piece) throws -> Void
+        each take: (StreamedRow) throws -> Void
     ) throws {
         let doing = "'\(statement.split(whereSeparator: \.isWhitespace).joined(separator: " ").prefix(80))'"
         func advance(_ events: Int32) throws {
@@ -144,7 +144,7 @@ extension Connection {
             guard let result = PQgetResult(connection) else { return }
             defer { PQclear(result) }
             switch PQresultStatus(result) {
-            case PGRES_SINGLE_TUPLE, PGRES_TUPLES_OK, PGRES_COMMAND_OK: try take(Piece(result: result))
+            case PGRES_SINGLE_TUPLE, PGRES_TUPLES_OK, PGRES_COMMAND_OK: try take(StreamedRow(result: result))
             default: throw error(of: result, doing)
             }
         }

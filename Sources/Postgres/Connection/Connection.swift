@@ -117,7 +117,7 @@ package final class Connection {
 
     /// Tries to make the connection usable again after a timeout, by discarding the late result. Returns true
     /// if the whole result has arrived and the connection works again. This method does not wait.
-    func resume() -> Bool {
+    func discardLateResult() -> Bool {
         while PQconsumeInput(connection) == 1, PQisBusy(connection) == 0 {
             guard let result = PQgetResult(connection) else {
                 isBroken = false

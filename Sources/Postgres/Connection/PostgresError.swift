@@ -21,7 +21,7 @@ public struct SQLState: Hashable, Sendable, CustomStringConvertible {
     /// Whether the error shows a problem of the server itself: insufficient resources, an I/O error or an
     /// internal error. Any other error comes from a working server, and is caused by something that a user
     /// has set or dropped.
-    var isOfTheServer: Bool { ["53", "XX"].contains(category) || code == "58030" }
+    var isServerFault: Bool { ["53", "XX"].contains(category) || code == "58030" }
 
     /// Whether the login was refused because of wrong credentials or because of `pg_hba.conf`.
     public var isAuthorization: Bool { category == "28" }

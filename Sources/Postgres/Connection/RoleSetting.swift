@@ -31,7 +31,7 @@ struct RoleSetting {
 
     /// Stores `value` as a setting of the session's role, or removes the setting if `value` is nil.
     func write(_ value: String?, by session: Connection, until deadline: Deadline) throws(PostgresError) {
-        guard !session.isBorrowed else {
+        guard !session.isInForeignDatabase else {
             throw .refused(
                 "storing \(name)",
                 "the agent can't connect to its usual database (\(AgentDatabase.usual) or "

@@ -13,7 +13,7 @@ extension Upstream {
     func parameters(from instance: PostgresInstance) -> [String: String] {
         // A warning is enough here. If the TLS files are missing, the connection fails with an error that
         // names them.
-        do { try ClientTLS(instance).install(for: self) } catch { Log.warning(error.description) }
+        do { try ReplicationClientTLS(instance).install(for: self) } catch { Log.warning(error.description) }
         return installedParameters(from: instance)
     }
 
@@ -24,18 +24,18 @@ extension Upstream {
             "application_name": applicationName, "gssencmode": "disable",
             "keepalives_idle": "30", "keepalives_interval": "10", "keepalives_count": "3",
             "options": foreignParameters == nil ? SessionOptions.unprivileged(on: instance.version) : "",
-        ].merging(ClientTLS(instance).parameters(for: self)) { $1 }.merging(hostParameters) { $1 }
+        ].merging(ReplicationClientTLS(instance).parameters(for: self)) { $1 }.merging(hostParameters) { $1 }
     }
 
     /// The libpq parameters that give the upstream server's address. For the external source of a standby
     /// cluster, libpq gets the host name and resolves it itself, because that name may point to another
     /// server at any time.
     var hostParameters: [String: String] {
-        foreignParameters == nil ? HostAddresses.parameters(ofMemberAt: address) : ["host": address]
+        foreignParameters == nil ? HostAddressCache.parameters(ofMemberAt: address) : ["host": address]
     }
 
     /// Returns the parameters as a connection string for PostgreSQL's client programs. The string leaves out
-    /// the password and `options`, which `TransferProgram` passes separately.
+    /// the password and `options`, which `TransferProgramRunner` passes separately.
     func connection(from instance: PostgresInstance) -> String {
         parameters(from: instance).filter { $0.key != "password" && $0.key != "options" }.asConnectionString
     }

@@ -19,7 +19,7 @@ package struct DamageRecord: Hashable, Codable, Sendable {
     var isCloneUnchecked = false
 
     /// Whether no damaged page is known, and no search is pending.
-    var isSettled: Bool { self == DamageRecord(counted: counted) }
+    var hasNothingPending: Bool { self == DamageRecord(counted: counted) }
 
     /// The records that could not be written to disk, keyed by file path. They take precedence over the
     /// files. The mutex also serializes all access to the files.
@@ -66,5 +66,5 @@ package struct DamageRecord: Hashable, Codable, Sendable {
 
     /// Resets the record after a major upgrade, which keeps the pages but changes the paths of their files.
     /// If damage was known or a search was pending, all files are searched again.
-    mutating func filesWereRenamed() { self = DamageRecord(isCloneUnchecked: !isSettled) }
+    mutating func filesWereRenamed() { self = DamageRecord(isCloneUnchecked: !hasNothingPending) }
 }

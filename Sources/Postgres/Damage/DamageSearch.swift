@@ -25,7 +25,8 @@ struct DamageSearch {
     /// - Parameter checksClone: Whether to continue the scan of a new clone. It is false while the disk has
     ///   more urgent work.
     mutating func advance(
-        under postmaster: Postmaster, _ layout: PageScan.Layout, checksClone: Bool, until deadline: Deadline
+        under postmaster: Postmaster, _ layout: PageScan.ChecksumParameters, checksClone: Bool,
+        until deadline: Deadline
     ) throws {
         let instance = postmaster.instance
         let record = DamageRecord.of(instance)
@@ -35,7 +36,7 @@ struct DamageSearch {
         try next.ofFailures?.scan.advance(&pages, until: deadline)
         if checksClone { try next.ofClone?.advance(&pages, until: deadline) }
         if record.isCloneUnchecked, let path = pages.keys.min() {
-            try PreviousData(instance: instance).keep(
+            try PreviousDataDirectory(instance: instance).keep(
                 because: "the new clone that replaced this directory has a damaged page in \(path)")
         }
         self = next
@@ -47,13 +48,14 @@ struct DamageSearch {
     }
 
     private mutating func begin(
-        _ record: DamageRecord, _ layout: PageScan.Layout, at instance: PostgresInstance
+        _ record: DamageRecord, _ layout: PageScan.ChecksumParameters, at instance: PostgresInstance
     ) throws {
         if ofSuspects == nil {
             let reader = PageScan(layout, sparesRecent: false, at: instance)
             // If the recorded page of a file is no longer damaged, the whole file is scanned again, because
             // it may have another damaged page.
-            var files = try record.shown.filter { try !reader.isDamaged($0.page, of: $0.file) }.map(\.file)
+            var files = try record.reportedPages.filter { try !reader.isDamaged($0.page, of: $0.file) }.map(
+                \.file)
             let directories = record.suspects.isEmpty ? [] : try RelationFile.directories(of: instance)
             for key in record.suspects {
                 let places = directories.filter { $0.split(separator: "/").last == key.prefix { $0 != "/" } }
@@ -94,7 +96,7 @@ struct DamageSearch {
 }
 
 extension DamageRecord {
-    var shown: [(file: RelationFile, page: UInt32)] {
+    var reportedPages: [(file: RelationFile, page: UInt32)] {
         pages.sorted { $0.key < $1.key }.prefix(DamageSearch.mostShown).compactMap { path, page in
             RelationFile(path).map { ($0, page) }
         }

@@ -6,7 +6,7 @@ internal import Supervision
 /// `advance` works until a deadline, and the next call continues from the same page.
 struct PageScan {
     /// The values from the running Postgres that are needed to verify page checksums.
-    struct Layout {
+    struct ChecksumParameters {
         let pageBytes: Int
         let pagesInFile: UInt32
         /// The range of WAL from the redo point of the last checkpoint to the current LSN. A page that was
@@ -46,8 +46,8 @@ struct PageScan {
     private static let writeTime = Duration.milliseconds(100)
 
     private let instance: PostgresInstance
-    private let layout: Layout
-    /// Whether to skip pages whose LSN is in `Layout.recent`, because they may only be torn. Pages are never
+    private let layout: ChecksumParameters
+    /// Whether to skip pages whose LSN is in `ChecksumParameters.recent`, because they may only be torn. Pages are never
     /// skipped in a file that is already known to be damaged.
     private let sparesRecent: Bool
     private var directories: [String]
@@ -56,7 +56,8 @@ struct PageScan {
     private var page: UInt32 = 0
 
     init(
-        directories: [String] = [], files: [RelationFile] = [], _ layout: Layout, sparesRecent: Bool,
+        directories: [String] = [], files: [RelationFile] = [], _ layout: ChecksumParameters,
+        sparesRecent: Bool,
         at instance: PostgresInstance
     ) {
         (self.directories, self.files, self.layout) = (directories, files, layout)
@@ -103,7 +104,9 @@ struct PageScan {
             let bytes = try Files.read(path, at: UInt64(first) * UInt64(size), count: count * size)
             for index in 0..<bytes.count / size {
                 let (number, page) = (first + UInt32(index), bytes.dropFirst(index * size).prefix(size))
-                if PageChecksum.holds(for: page, block: file.segment &* layout.pagesInFile &+ number) {
+                if PageChecksum.hasValidChecksum(
+                    for: page, block: file.segment &* layout.pagesInFile &+ number)
+                {
                     continue
                 }
                 if sparesRecent, layout.recent.contains(Self.position(of: page)) { continue }

@@ -22,7 +22,7 @@ package struct ControlData: Hashable, Sendable {
     var checkpoint: LSN
     var checkpointTimeline: Timeline
     /// The minimum recovery point and its timeline. Both are zero if Postgres was not in recovery.
-    var minimumRecovery: Position
+    var minimumRecovery: WALPosition
     package var segmentBytes: UInt64
     /// The REDO location of the latest checkpoint, where replay begins after a crash.
     package var redo: LSN
@@ -37,8 +37,8 @@ package struct ControlData: Hashable, Sendable {
     package var timeline: Timeline { max(checkpointTimeline, minimumRecovery.timeline) }
 
     /// A lower bound for the position at which the local WAL ends.
-    var position: Position {
-        Position(timeline: timeline, lsn: max(checkpoint, minimumRecovery.lsn))
+    var position: WALPosition {
+        WALPosition(timeline: timeline, lsn: max(checkpoint, minimumRecovery.lsn))
     }
 
     package var wasRecovering: Bool { state == .shutDownInRecovery || state == .inRecovery }
@@ -96,7 +96,7 @@ package struct ControlData: Hashable, Sendable {
         state = Self.state(try field("Database cluster state"))
         checkpoint = try value("Latest checkpoint location") { LSN($0) }
         checkpointTimeline = try value("Latest checkpoint's TimeLineID") { Timeline($0) }
-        minimumRecovery = Position(
+        minimumRecovery = WALPosition(
             timeline: try value("Min recovery ending loc's timeline") { Timeline($0) },
             lsn: try value("Minimum recovery ending location") { LSN($0) })
         segmentBytes = try value("Bytes per WAL segment") { text in
@@ -132,11 +132,11 @@ package struct ControlData: Hashable, Sendable {
     /// Returns the position at which the WAL of a cleanly stopped primary ends, which is the end of the
     /// shutdown checkpoint record. Standbys that were connected during the shutdown have flushed exactly up
     /// to this position. Returns nil unless `state` is `shutDown`.
-    func end(of directory: String) throws -> Position? {
+    func end(of directory: String) throws -> WALPosition? {
         guard state == .shutDown else { return nil }
         let length = try recordLength(at: checkpoint, in: directory)
-        let end = WALPages(segmentBytes: segmentBytes).end(ofRecordAt: checkpoint, length: length)
-        return Position(timeline: checkpointTimeline, lsn: end)
+        let end = WALPageLayout(segmentBytes: segmentBytes).end(ofRecordAt: checkpoint, length: length)
+        return WALPosition(timeline: checkpointTimeline, lsn: end)
     }
 
     /// Reads the length of the WAL record at `position`, which is stored in the record's first four bytes.
@@ -161,7 +161,7 @@ package struct ControlData: Hashable, Sendable {
 /// Computes the positions of WAL records that cross page boundaries. As defined in Postgres's
 /// access/xlog_internal.h, each 8 kB page has a header of 24 bytes, and the first page of a segment has a
 /// header of 40 bytes.
-package struct WALPages {
+package struct WALPageLayout {
     package static let pageBytes: UInt64 = 8192
     package var segmentBytes: UInt64
 

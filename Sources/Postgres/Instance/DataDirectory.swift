@@ -39,12 +39,12 @@ package enum DataDirectory {
     package static func checkKind(_ instance: PostgresInstance) throws {
         let directory = instance.dataDirectory
         let owner = try Files.owner(of: directory).uid
-        guard owner == OwnUser.uid else {
+        guard owner == CurrentUser.uid else {
             throw PostgresError.refused(
                 directory,
-                "the data directory belongs to \(OwnUser.name(of: owner)), but Postgres would run as "
-                    + "\(OwnUser.name). If data_directory is right and no other server uses it, run: chown "
-                    + "-R \(OwnUser.name) \(directory.shellQuoted)"
+                "the data directory belongs to \(CurrentUser.name(of: owner)), but Postgres would run as "
+                    + "\(CurrentUser.name). If data_directory is right and no other server uses it, run: chown "
+                    + "-R \(CurrentUser.name) \(directory.shellQuoted)"
             )
         }
         guard Files.exists(instance.data("PG_VERSION")) else {
@@ -96,7 +96,7 @@ package enum DataDirectory {
         }
     }
 
-    private static let lastBinary = Mutex<(stamp: Files.Stamp, version: String)?>(nil)
+    private static let lastBinary = Mutex<(stamp: Files.FileVersionStamp, version: String)?>(nil)
 
     /// Returns the major version of the `postgres` binary, for example "15" if `postgres --version` prints
     /// "postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)".
@@ -122,7 +122,7 @@ package enum DataDirectory {
     /// Removes the old data directory that a clone has replaced, once the clone is known to be valid and
     /// undamaged.
     static func releasePrevious(_ instance: PostgresInstance) {
-        let previous = PreviousData(instance: instance)
+        let previous = PreviousDataDirectory(instance: instance)
         guard previous.exists, !previous.isKept, !DamageRecord.of(instance).isCloneUnchecked else { return }
         do {
             try previous.remove(version: binaryVersion(instance))

@@ -20,7 +20,7 @@ package enum PostgresFiles {
     private static let companions = [
         "backup_label", "backup_label.old", "backup_manifest", "tablespace_map", "tablespace_map.old",
         PostmasterFile.name, "postmaster.opts", "current_logfiles", "standby.signal", "recovery.signal",
-        "promote", "matriarch.founding", "matriarch_upstream.conf", SlotRecord.fileName,
+        "promote", "matriarch.founding", "matriarch_upstream.conf", SlotCopyRegistry.fileName,
         SlotFiles.fetchedName,
     ]
 

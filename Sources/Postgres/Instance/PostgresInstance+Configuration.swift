@@ -9,7 +9,8 @@ extension PostgresInstance {
             runtimeDirectory: node.runtimeDirectory, socketDirectory: node.runtimeDirectory,
             port: node.postgresPort, listenAddresses: node.listenAddress, clusterName: node.clusterName,
             adminRole: node.adminRole)
-        programsFile = ProgramsFile(stateDirectory: node.stateDirectory, setting: node.namedBinDirectory)
+        programsFile = BinDirectoryRecord(
+            stateDirectory: node.stateDirectory, setting: node.namedBinDirectory)
         allowsNewerVersion = node.allowNewerPostgres == .on
         walDirectory = node.walDirectory
         backupProgram = node.pgbackrestProgram

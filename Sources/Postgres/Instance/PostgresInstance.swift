@@ -11,7 +11,7 @@ public struct PostgresInstance: Hashable, Sendable {
         set { (configuredBinDirectory, programsFile) = (newValue, nil) }
     }
     private(set) var configuredBinDirectory: String
-    public var programsFile: ProgramsFile?
+    public var programsFile: BinDirectoryRecord?
     /// The value of the setting `allow_newer_postgres`, which permits major versions that are newer than the
     /// supported ones.
     public var allowsNewerVersion = false
@@ -32,7 +32,7 @@ public struct PostgresInstance: Hashable, Sendable {
     /// The configured name of the agent's superuser role. Once the data directory has a generated
     /// pg_ident.conf, the name in that file is used instead.
     public var adminRole: String
-    /// The operator's superuser role, which `SpareLogin` tries when the agent's own role is locked out. If it
+    /// The operator's superuser role, which `FallbackLogin` tries when the agent's own role is locked out. If it
     /// is nil, that fallback login is disabled.
     public var operatorRole: String?
     /// Whether a connection pooler runs in front of Postgres. The pooler is paused while the primary changes.
@@ -45,10 +45,10 @@ public struct PostgresInstance: Hashable, Sendable {
     public var backupProgram: String?
     /// The directory that keeps the output of failed programs. If it is nil, that output is not saved.
     public var logDirectory: String?
-    /// The path of the file in which `CollationMemory` records the last successful collation check. If it is
+    /// The path of the file in which `CollationCheckFile` records the last successful collation check. If it is
     /// nil, nothing is recorded.
     public var collationFile: String?
-    /// A checksum of the cluster secret with which the agent started, as computed by `CopyOrigin.mark`. It
+    /// A checksum of the cluster secret with which the agent started, as computed by `DataCopyOrigin.mark`. It
     /// distinguishes secrets without revealing them.
     public var secretMark: String?
 
@@ -121,9 +121,11 @@ public struct PostgresInstance: Hashable, Sendable {
 
     /// The kinds of task that work in a temporary directory next to the data directory. The agent removes the
     /// temporary directory when the task is finished.
-    package enum Scratch: String, CaseIterable { case verify, rehearsal, upgrade }
+    package enum ScratchDirectoryKind: String, CaseIterable { case verify, rehearsal, upgrade }
 
-    package func directory(of scratch: Scratch) -> String { "\(dataDirectory).\(scratch.rawValue)" }
+    package func directory(of scratch: ScratchDirectoryKind) -> String {
+        "\(dataDirectory).\(scratch.rawValue)"
+    }
 
     /// All paths next to the data directory that the agent writes or removes.
     package var pathsBesideData: [String] {
@@ -131,7 +133,7 @@ public struct PostgresInstance: Hashable, Sendable {
             previousDirectory, unfinishedDirectory, adoptedDirectory, tornMarker, divergedDirectory,
             keptDirectory, pauseMarker, damageFile,
         ]
-            + Scratch.allCases.map(directory(of:))
+            + ScratchDirectoryKind.allCases.map(directory(of:))
     }
 
     /// The libpq parameters for connecting as the agent's own role over the Unix socket.
@@ -150,7 +152,7 @@ public struct PostgresInstance: Hashable, Sendable {
     var clientParameters: [String: String] {
         [
             "host": socketDirectory, "port": String(port),
-            "user": AccessRules.adminRole(of: self) ?? adminRole,
+            "user": AccessFileGenerator.adminRole(of: self) ?? adminRole,
             "dbname": AgentDatabase(instance: self).candidates[0], "application_name": Self.applicationName,
             "sslmode": "disable", "gssencmode": "disable", "options": SessionOptions.superuser(on: version),
         ]

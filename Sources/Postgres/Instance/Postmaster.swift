@@ -105,7 +105,7 @@ package struct Postmaster {
     private static let timeout = Duration.seconds(1)
     /// The delay before the second search for walreceivers. A newly forked walreceiver needs this long to set
     /// the process title by which it is found.
-    private static let secondLook = Duration.milliseconds(20)
+    private static let rescanDelay = Duration.milliseconds(20)
 
     /// Terminates every walreceiver process and waits until all have exited.
     ///
@@ -115,7 +115,7 @@ package struct Postmaster {
     /// - Parameter meanwhile: Work to run after the first SIGTERM is sent, while the walreceivers are
     ///   exiting.
     func endWALReceivers(meanwhile: () throws -> Void = {}) throws {
-        let lookAgain = Deadline.after(Self.secondLook)
+        let lookAgain = Deadline.after(Self.rescanDelay)
         let first = try askToEnd()
         try meanwhile()
         try awaitEnd(first)
@@ -131,7 +131,7 @@ package struct Postmaster {
 
     private func awaitEnd(_ receivers: [ProcessHandle]) throws {
         for handle in receivers {
-            let hasEnded = Wait.run(Self.timeout, every: .zero) { wait -> Bool? in
+            let hasEnded = ProgressTimeout.run(Self.timeout, every: .zero) { wait -> Bool? in
                 if ["D", "R"].contains(ProcessTable.entry(handle.pid)?.state) { wait.progress() }
                 return handle.waitUntilGone(until: .after(Self.timeout / 10)) ? true : nil
             }

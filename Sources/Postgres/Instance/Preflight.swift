@@ -9,7 +9,7 @@ extension PostgresInstance {
     /// - Throws: A failure whose message describes the problem and its remedy.
     @discardableResult
     public func preflight() throws(Failure) -> Int {
-        guard OwnUser.uid != 0 else {
+        guard CurrentUser.uid != 0 else {
             throw Failure(
                 "Postgres refuses to run as root: start matriarchd as the user that owns "
                     + "\(dataDirectory), such as postgres")
@@ -112,7 +112,7 @@ extension PostgresInstance {
                 continue
             }
             throw Failure(
-                "data_directory = '\(dataDirectory)': \(OwnUser.name) must be able to create "
+                "data_directory = '\(dataDirectory)': \(CurrentUser.name) must be able to create "
                     + "directories in \(parent): \(error.reason)")
         }
     }

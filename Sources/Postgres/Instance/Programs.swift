@@ -8,7 +8,7 @@ package import Supervision
 /// The first line is the directory of the binaries. The second line is the value that
 /// `postgres_bin_directory` had when the file was written. If the operator later changes that setting, the
 /// setting takes precedence over the file.
-public struct ProgramsFile: Hashable, Sendable {
+public struct BinDirectoryRecord: Hashable, Sendable {
     fileprivate let path: String
     /// The current value of `postgres_bin_directory`. It is nil if the operator has not set it.
     private let setting: String?
@@ -74,7 +74,7 @@ extension PostgresInstance {
         if binDirectory != other.binDirectory { try programsFile?.write(other.binDirectory) }
     }
 
-    /// Removes the `ProgramsFile` if this node has no data. The function is for a node that belongs to no
+    /// Removes the `BinDirectoryRecord` if this node has no data. The function is for a node that belongs to no
     /// cluster, where the binaries that an earlier cluster's upgrade recorded are no longer relevant.
     public func forgetProgramsOfRemovedData() throws {
         guard let path = programsFile?.path, Files.exists(path), DataDirectory.isAbsent(self),

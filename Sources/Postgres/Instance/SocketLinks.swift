@@ -29,7 +29,7 @@ public struct SocketLinks {
                 try Files.removeDurably(path)
             }
         }
-        for path in wanted where Files.target(of: path) != socket && !Sockets.answers(path) {
+        for path in wanted where Files.target(of: path) != socket && !Sockets.hasListener(path) {
             try Files.replaceLink(path, to: socket)
         }
     }

@@ -14,17 +14,17 @@ package struct TrialServer {
     let deadline: Deadline
 
     /// The result of one start of a trial server: its log output, and its exit status if it failed to start.
-    struct Run {
+    struct TrialStartResult {
         let serverLog: String
         let failure: ChildProcess.Exit?
     }
 
     /// The logging settings of a trial server. Each message begins with the process type and the SQLSTATE,
     /// and no message is written to the member's server log.
-    static let logging = PrivateServer.messages + [("log_line_prefix", "%b %e ")]
+    static let logging = TemporaryPostgresServer.messages + [("log_line_prefix", "%b %e ")]
     /// The settings that make a trial server use little memory, and prevent extensions from starting
     /// background workers.
-    static let smallness = [
+    static let minimalResourceSettings = [
         ("shared_buffers", "1MB"), ("wal_buffers", "64kB"), ("huge_pages", "off"),
         ("min_dynamic_shared_memory", "0"), ("max_worker_processes", "0"),
         ("max_locks_per_transaction", "10"),
@@ -97,7 +97,7 @@ package struct TrialServer {
     /// Postgres uses the later value.
     package func arguments(in directory: String, _ settings: [(String, String)]) -> [String] {
         let place = [("data_directory", directory), ("external_pid_file", directory + "/external.pid")]
-        let statistics = PrivateServer.ownStatistics(on: instance.version)
+        let statistics = TemporaryPostgresServer.ownStatistics(on: instance.version)
         return ["-D", directory]
             + ManagedSettings.asArguments(Self.logging + Self.isolation + settings + place + statistics)
     }
@@ -106,10 +106,12 @@ package struct TrialServer {
     ///
     /// - Parameter visit: A function that runs while the server is up. During that time the server refuses
     ///   every login with the error `cannotConnectNow`.
-    func run(in directory: String, _ settings: [(String, String)], visit: () -> Void = {}) throws -> Run {
+    func run(in directory: String, _ settings: [(String, String)], visit: () -> Void = {}) throws
+        -> TrialStartResult
+    {
         if deadline.isPast { throw PostgresError(.timedOut, "the trial server") }
-        let server = try PrivateServer.start(
-            instance, arguments(in: directory, Self.smallness + settings), keeping: 1 << 20)
+        let server = try TemporaryPostgresServer.start(
+            instance, arguments(in: directory, Self.minimalResourceSettings + settings), keeping: 1 << 20)
         func isUp() -> Bool {
             server.captured(.error).split(separator: "\n").contains { $0.hasPrefix("startup ") }
         }
@@ -123,7 +125,7 @@ package struct TrialServer {
             if try server.stop(by: SIGQUIT, within: .seconds(cameUp ? 6 : 1)) == nil { try server.stop() }
             guard cameUp else { throw PostgresError(.timedOut, "the trial server") }
         }
-        return Run(serverLog: server.captured(.error), failure: cameUp ? nil : exit)
+        return TrialStartResult(serverLog: server.captured(.error), failure: cameUp ? nil : exit)
     }
 
     /// Returns the value that the setting `name` has in the member's configuration, as `postgres -C` reports

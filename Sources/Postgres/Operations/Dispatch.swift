@@ -2,20 +2,20 @@ internal import Platform
 internal import Supervision
 internal import Synchronization
 
-/// Maps each `PostgresOrder`, which is a request from the agent's decision logic, to the operation that
+/// Maps each `PostgresOperation`, which is a request from the agent's decision logic, to the operation that
 /// carries it out.
 extension OperationContext {
     /// Runs the operation for `order`, and returns its result together with a new status report of Postgres.
-    func outcome(of order: PostgresOrder) -> PostgresOutcome {
+    func outcome(of order: PostgresOperation) -> PostgresOutcome {
         var outcome = PostgresOutcome(result: .done, report: PostgresReport(state: .starting, takenAt: .zero))
         do {
-            let result = try perform(SourcePassword(instance: instance).settled(in: order), &outcome)
+            let result = try perform(UpstreamPasswordProbe(instance: instance).settled(in: order), &outcome)
             outcome.result = result
-        } catch let error as Impossible {
+        } catch let error as PermanentFailure {
             outcome.result = .impossible(error.description)
         } catch {
             outcome.result = .failed("\(error)")
-            outcome.damagedFiles = (error as? BaseBackup.Damage)?.files
+            outcome.damagedFiles = (error as? BaseBackup.DamagedSourceError)?.files
         }
         // No status report is taken after these operations succeed. On an idle member the report would cost
         // more than the slot maintenance itself, and `PostgresPoller` polls right afterwards anyway.
@@ -27,31 +27,35 @@ extension OperationContext {
     /// Runs the operation for `order`, and throws if the operation fails.
     ///
     /// - Parameter found: receives the operation's findings, which are kept even if the operation then fails.
-    private func perform(_ order: PostgresOrder, _ found: inout PostgresOutcome) throws
+    private func perform(_ order: PostgresOperation, _ found: inout PostgresOutcome) throws
         -> PostgresOutcome.Result
     {
         switch order {
         case .initialize(let attempt, let credentials):
-            try Initialize(attempt: attempt, credentials: credentials).run(in: self)
+            try InitializeDataDirectory(attempt: attempt, credentials: credentials).run(in: self)
         case .startStandby(let configuration): try StartStandby(configuration: configuration).run(in: self)
         case .startPrimary(let configuration): try StartPrimary(configuration: configuration).run(in: self)
         case .stop(var bound, let draining, let dispensable, let successor, let isPatient):
             let began = BootClock.now()
-            if draining > .zero { Drain(context: self).drain(within: draining) }
+            if draining > .zero { ClientSessionDrain(context: self).drain(within: draining) }
             // With a successor, Postgres may be killed before its shutdown is complete. What a new session
             // commits after the flush would then be lost, so pending logins are awaited before the flush.
             let isCutShort = successor != nil
-            if draining > .zero, isCutShort { Drain(context: self).awaitLogins(within: draining / 5) }
+            if draining > .zero, isCutShort {
+                ClientSessionDrain(context: self).awaitLogins(within: draining / 5)
+            }
             if draining > .zero || successor != nil {
-                bound = max(bound, Drain(context: self).flush(to: successor))
+                bound = max(bound, ClientSessionDrain(context: self).flush(to: successor))
             }
             found.drainTime = began.elapsed
-            found.slots = try SlotPositions(context: self).keepingSlotPositions {
-                if draining > .zero, !isCutShort { Drain(context: self).awaitLogins(within: draining / 5) }
+            found.slots = try SlotPositionSaver(context: self).keepingSlotPositions {
+                if draining > .zero, !isCutShort {
+                    ClientSessionDrain(context: self).awaitLogins(within: draining / 5)
+                }
                 try Shutdown(context: self).stop(bound, leavingBehind: dispensable, isPatient: isPatient)
             }
-        case .freeze: try Freeze().run(in: self)
-        case .follow(let upstream): try Follow(upstream: upstream).run(in: self)
+        case .freeze: try FreezeStandbyOperation().run(in: self)
+        case .follow(let upstream): try FollowUpstreamOperation(upstream: upstream).run(in: self)
         case .compareWAL(let plan):
             found.comparison = try CompareWAL(own: plan.own, context: self).run(
                 with: plan.upstream, of: plan.systemIdentifier)
@@ -60,23 +64,24 @@ extension OperationContext {
             try verified.cloneFiles.withLock { _ in try Clone(plan: plan, context: self).run() }
         case .rewind(let plan): try Rewind(plan: plan, context: self).run()
         case .fetchWAL(let plan): try FetchWAL(plan: plan, context: self).run()
-        case .configure(let configuration): return try Configure(configuration: configuration).run(in: self)
+        case .configure(let configuration):
+            return try ConfigureOperation(configuration: configuration).run(in: self)
         case .tendSlots(let care):
             try MaintainSlots(care: care).run(in: self, found: &found.slots, hasLostHold: &found.hasLostHold)
         case .fetchSlots(let plan): try FetchSlots(plan: plan).run(in: self)
         case .checkpoint(let successor, let warming):
             let preparation = PrepareStop(successor: successor, warming: warming)
             (found.checkpointTime, found.idleSessions) = try preparation.run(in: self)
-        case .clients(.count): found.freeSlots = try ClientCount.freeSlots(in: self)
+        case .clients(.count): found.freeSlots = try FreeConnectionCounter.freeSlots(in: self)
         case .clients(.endIdle): try IdleSessions.end(in: self)
         case .clients(.drain(let limit)):
-            Drain(context: self, sparing: listenerMark).drain(within: limit)
-            _ = Drain(context: self).flush(to: nil)
-        case .archive(let plan): found.archive = try ArchiveRound(plan: plan).run(in: self)
+            ClientSessionDrain(context: self, sparing: listenerMark).drain(within: limit)
+            _ = ClientSessionDrain(context: self).flush(to: nil)
+        case .archive(let plan): found.archive = try ArchiveMaintenanceRun(plan: plan).run(in: self)
         case .makeRoom(let plan) where plan.source != nil:
-            found.fitsClone = try MakeRoom(plan: plan).fitsClone(in: self)
-        case .makeRoom(let plan): try MakeRoom(plan: plan).run(in: self, survey: &found.diskSurvey)
-        case .surveySource(let plan): found.source = try SurveySource(plan: plan, context: self).run()
+            found.fitsClone = try DiskCleanup(plan: plan).fitsClone(in: self)
+        case .makeRoom(let plan): try DiskCleanup(plan: plan).run(in: self, survey: &found.diskSurvey)
+        case .surveySource(let plan): found.source = try SourceClusterProbe(plan: plan, context: self).run()
         case .upgrade(let plan): try UpgradeStep(plan: plan, context: self).run()
         }
         return .done

@@ -6,7 +6,7 @@ internal import Supervision
 struct OperationContext {
     let instance: PostgresInstance
     let guardEndpoint: GuardEndpoint
-    let verified: Verified
+    let verified: OperationCache
     let cancellation: Cancellation
     /// Sends a progress message or a note from the operation to the agent's event loop.
     let tell: @Sendable (OperationMessage) -> Void
@@ -17,9 +17,9 @@ struct OperationContext {
     /// The marker statement of the `LISTEN` sessions that a drain must not terminate. See
     /// `PostgresExecutor.listenerMark`.
     var listenerMark: String?
-    var renewal = LoginRenewal()
+    var renewal = RenewableCredentials()
 
-    var gate: Gate { Gate(instance: instance) }
+    var gate: WALReceiverGate { WALReceiverGate(instance: instance) }
     var settings: ManagedSettings { ManagedSettings(instance: instance) }
     var wal: WALDirectory { WALDirectory(instance.dataDirectory) }
 
@@ -33,7 +33,7 @@ struct OperationContext {
     /// The `unresponsive` report has the timestamp zero, so that it never replaces another report. Only
     /// `PostgresPoller`, which waits longer, decides that Postgres hangs.
     static func report(by statusQuery: StatusQuery) -> PostgresReport {
-        Wait.run(.seconds(2), every: .milliseconds(50)) { _ in statusQuery.look() }
+        ProgressTimeout.run(.seconds(2), every: .milliseconds(50)) { _ in statusQuery.look() }
             ?? PostgresReport(state: .unresponsive, takenAt: .zero)
     }
 
@@ -89,7 +89,7 @@ struct OperationContext {
 }
 
 /// The error of an operation that can never succeed, so that retrying is useless.
-struct Impossible: Error, CustomStringConvertible {
+struct PermanentFailure: Error, CustomStringConvertible {
     let description: String
 
     init(_ description: String) { self.description = description }

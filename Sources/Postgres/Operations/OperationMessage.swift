@@ -27,7 +27,7 @@ public struct TransferProgress: Hashable, Sendable, CustomStringConvertible {
 }
 
 /// Estimates the remaining time of a transfer from its average rate.
-struct TransferPace {
+struct TransferTimeEstimator {
     private var first: (bytes: UInt64, at: Instant)?
     private var last: TransferProgress?
 

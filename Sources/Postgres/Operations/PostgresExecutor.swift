@@ -3,7 +3,7 @@ public import Supervision
 internal import Synchronization
 
 /// Runs operations on the local Postgres in worker threads, so that they do not block the agent's event loop.
-/// An operation carries out one request (a `PostgresOrder`). It makes no decisions, and it is idempotent.
+/// An operation carries out one request (a `PostgresOperation`). It makes no decisions, and it is idempotent.
 ///
 /// Each worker thread is called a lane. Foreground operations, such as starts and promotions, run one after
 /// the other in one lane. Background operations (settings, slots), checkpoints and archiving have lanes of
@@ -14,19 +14,19 @@ public final class PostgresExecutor {
     private let guardEndpoint: GuardEndpoint
     private let loop: EventLoop
     private let poller: PostgresPoller
-    private let foreground: OperationLane
-    private let background: OperationLane
-    private let checkpoints: OperationLane
-    private let archive: OperationLane
-    private let upgrade: OperationLane
-    private let partner: OperationLane
-    private let verified = Verified()
-    private var running: [JobID: (cancellation: Cancellation, renewal: LoginRenewal)] = [:]
+    private let foreground: OperationWorker
+    private let background: OperationWorker
+    private let checkpoints: OperationWorker
+    private let archive: OperationWorker
+    private let upgrade: OperationWorker
+    private let partner: OperationWorker
+    private let verified = OperationCache()
+    private var running: [JobID: (cancellation: Cancellation, renewal: RenewableCredentials)] = [:]
     private var login: MemberLogin?
     /// The running operations that change the state of Postgres. While there are any, the poller keeps to its
     /// normal, slow interval, because each operation ends with a status report of its own.
-    private var changing: Set<JobID> = [] { didSet { poller.yield(!changing.isEmpty) } }
-    /// Cancels the `LeftoverWAL` task, if one is running. That task archives the WAL that this member left
+    private var changing: Set<JobID> = [] { didSet { poller.suppressExtraPolls(!changing.isEmpty) } }
+    /// Cancels the `LeftoverWALArchiver` task, if one is running. That task archives the WAL that this member left
     /// unarchived as a primary.
     private var rest = Cancellation()
     /// The function by which a standby fetches the primary's upgraded catalog files during a major upgrade.
@@ -46,12 +46,12 @@ public final class PostgresExecutor {
         self.guardEndpoint = guardEndpoint
         self.loop = loop
         self.poller = poller
-        foreground = try OperationLane("pg-orders", loop, instance, keepsSession: true)
-        background = try OperationLane("pg-background", loop, instance, keepsSession: false)
-        checkpoints = try OperationLane("pg-checkpoint", loop, instance, keepsSession: false)
-        archive = try OperationLane("pg-archive", loop, instance, keepsSession: false)
-        upgrade = try OperationLane("pg-upgrade", loop, instance, keepsSession: false)
-        partner = try OperationLane("pg-partner", loop, instance, keepsSession: false)
+        foreground = try OperationWorker("pg-orders", loop, instance, keepsSession: true)
+        background = try OperationWorker("pg-background", loop, instance, keepsSession: false)
+        checkpoints = try OperationWorker("pg-checkpoint", loop, instance, keepsSession: false)
+        archive = try OperationWorker("pg-archive", loop, instance, keepsSession: false)
+        upgrade = try OperationWorker("pg-upgrade", loop, instance, keepsSession: false)
+        partner = try OperationWorker("pg-partner", loop, instance, keepsSession: false)
     }
 
     /// Queues the operation for `order` on the worker thread for its kind.
@@ -61,12 +61,12 @@ public final class PostgresExecutor {
     ///     `completion`.
     ///   - completion: is called exactly once, with a status report taken after the operation has ended.
     public func perform(
-        _ job: JobID, _ order: PostgresOrder, messages: @escaping (OperationMessage) -> Void,
+        _ job: JobID, _ order: PostgresOperation, messages: @escaping (OperationMessage) -> Void,
         completion: @escaping (PostgresOutcome) -> Void
     ) {
-        let (cancellation, renewal) = (Cancellation(), LoginRenewal())
+        let (cancellation, renewal) = (Cancellation(), RenewableCredentials())
         running[job] = (cancellation, renewal)
-        let forwarder = Forwarder<OperationMessage>(loop: loop) { [weak self] message in
+        let forwarder = EventLoopForwarder<OperationMessage>(loop: loop) { [weak self] message in
             if self?.running[job] != nil { messages(message) }
         }
         // After a background operation one poll is enough, because most of them run every few seconds. A
@@ -96,12 +96,12 @@ public final class PostgresExecutor {
             try lane.thread.submit(work) { [weak self] outcome in
                 self?.running[job] = nil
                 self?.tidyUp(after: order, outcome)
-                if case .startStandby = order { self?.archiveRest() }
+                if case .startStandby = order { self?.archiveLeftoverWAL() }
                 completion(outcome)
                 // Polling resumes after a short delay, in which the agent may start the next operation.
                 self?.loop.after(PostgresPoller.close) { [weak self] in
                     self?.changing.remove(job)
-                    if isBackground { self?.poller.lookOnce() } else { self?.poller.hurry() }
+                    if isBackground { self?.poller.pollOnce() } else { self?.poller.hurry() }
                 }
             }
         } catch {
@@ -112,23 +112,23 @@ public final class PostgresExecutor {
                 [("reason", error.description)])
             let report = poller.latest ?? PostgresReport(state: .starting, takenAt: .zero)
             let outcome = PostgresOutcome(result: .failed(error.description), report: report)
-            Forwarder(loop: loop, handler: completion).post(outcome)
+            EventLoopForwarder(loop: loop, handler: completion).post(outcome)
         }
     }
 
-    /// Whether `order` must cancel a running `LeftoverWAL` task. That task needs `pg_wal` to stay as the
+    /// Whether `order` must cancel a running `LeftoverWALArchiver` task. That task needs `pg_wal` to stay as the
     /// former primary left it.
-    private static func endsLeftoverWAL(_ order: PostgresOrder) -> Bool {
+    private static func endsLeftoverWAL(_ order: PostgresOperation) -> Bool {
         switch order {
         case .follow, .freeze, .compareWAL: false
         default: order.kind.lane == .foreground
         }
     }
 
-    /// Starts a `LeftoverWAL` task, which archives the WAL that this member left unarchived as a primary. The
+    /// Starts a `LeftoverWALArchiver` task, which archives the WAL that this member left unarchived as a primary. The
     /// task runs in the background and does not delay the start operation, because other members may be
     /// waiting for this standby.
-    private func archiveRest() {
+    private func archiveLeftoverWAL() {
         let names = verified.takeUnarchived()
         if names.isEmpty { return }
         rest = Cancellation()
@@ -136,7 +136,7 @@ public final class PostgresExecutor {
             let context = OperationContext(
                 instance: instance, guardEndpoint: guardEndpoint, verified: verified, cancellation: rest,
                 tell: { _ in }, statusQuery: StatusQuery(instance))
-            LeftoverWAL(context: context).run(names)
+            LeftoverWALArchiver(context: context).run(names)
         }
         do { try archive.thread.submit(work, then: {}) } catch {
             Log.info(
@@ -148,7 +148,7 @@ public final class PostgresExecutor {
 
     /// Removes the data that a clone has replaced, after a successful `follow` under the member's synchronous
     /// `application_name`. Only a member with valid data uses that name, so the old data is no longer needed.
-    private func tidyUp(after order: PostgresOrder, _ outcome: PostgresOutcome) {
+    private func tidyUp(after order: PostgresOperation, _ outcome: PostgresOutcome) {
         guard case .follow(let upstream) = order, outcome.result == .done,
             upstream.applicationName.hasPrefix(Member.synchronousPrefix)
         else { return }
@@ -196,7 +196,7 @@ public final class PostgresExecutor {
 /// keep between operations.
 ///
 /// The class is `@unchecked Sendable` because only its own thread uses `statusQuery`.
-private final class OperationLane: @unchecked Sendable {
+private final class OperationWorker: @unchecked Sendable {
     /// The maximum number of queued operations. The agent's decision logic issues one operation at a time, so
     /// reaching this limit is a bug in the caller.
     private static let limit = 16
@@ -230,7 +230,7 @@ final class Cancellation: Sendable {
 ///
 /// The struct is `@unchecked Sendable` because the handler is created and called only on the event loop's
 /// thread.
-private struct Forwarder<Value: Sendable>: @unchecked Sendable {
+private struct EventLoopForwarder<Value: Sendable>: @unchecked Sendable {
     let loop: EventLoop
     let handler: (Value) -> Void
 

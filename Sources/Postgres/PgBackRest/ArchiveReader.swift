@@ -36,7 +36,7 @@ struct ArchiveReader {
         // The temporary files are named `xlogtemp.*`, because Postgres removes such files if the agent leaves
         // them behind.
         let staged = names.indices.map { "\(wal)/xlogtemp.0\($0)" }
-        let turn = Turn()
+        let turn = FetchQueue()
         let threads = try (0..<min(Self.workers, names.count)).map { _ in
             try Thread.start(name: "archive-get") { [self] in
                 while case let index = turn.next.add(1, ordering: .relaxed).oldValue, index < names.count {
@@ -60,7 +60,7 @@ struct ArchiveReader {
 
     /// The state that the worker threads share: the index of the next segment to fetch, and the error
     /// messages by segment index.
-    private final class Turn: Sendable {
+    private final class FetchQueue: Sendable {
         let next = Atomic(0)
         let failures = Mutex<[Int: String]>([:])
     }

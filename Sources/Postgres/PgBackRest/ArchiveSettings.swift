@@ -38,10 +38,10 @@ package enum ArchiveSettings {
             let second = PgBackRest(instance, stanza: tool.stanza, rank: .second)
             if let policy = configuration.secondBackup {
                 try second.write(policy)
-                try PushScript(tool).write(beside: second)
+                try ArchivePushScript(tool).write(beside: second)
             } else {
-                if configuration.backup != nil { try PushScript(tool).write() }
-                try PushScript(tool).resume()
+                if configuration.backup != nil { try ArchivePushScript(tool).write() }
+                try ArchivePushScript(tool).resume()
                 try second.forget()
             }
         } catch {

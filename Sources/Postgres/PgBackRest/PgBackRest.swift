@@ -26,7 +26,7 @@ public struct PgBackRest: Sendable {
     }
 
     /// Creates a runner for the cluster's first or second repository, depending on `rank`.
-    public init(_ instance: PostgresInstance, stanza: String, rank: RepositoryRank) {
+    public init(_ instance: PostgresInstance, stanza: String, rank: RepositoryOrdinal) {
         let directory = rank == .first ? nil : instance.runtimeDirectory + "/pgbackrest-second"
         self.init(instance, stanza: stanza, directory: directory)
     }
@@ -66,8 +66,8 @@ public struct PgBackRest: Sendable {
             _ = try Files.replaceIfDifferent(authorityFile, authority)
         }
         guard try Files.replaceIfDifferent(settingsFile, text) else { return }
-        try PushScript(self).endWorkers()
-        try PushScript(self).resume()
+        try ArchivePushScript(self).endWorkers()
+        try ArchivePushScript(self).resume()
     }
 
     package func isWritten(_ policy: BackupPolicy) throws(BackupError) -> Bool {
@@ -138,7 +138,7 @@ public struct PgBackRest: Sendable {
     /// Stops any running `archive-push` processes, and removes the directory with the settings file, which
     /// contains secrets.
     public func forget() throws {
-        try PushScript(self).endWorkers()
+        try ArchivePushScript(self).endWorkers()
         if Files.exists(directory) { try Files.removeTree(directory) }
     }
 
@@ -190,7 +190,7 @@ public struct PgBackRest: Sendable {
                 environment: environment, workingDirectory: "/",
                 standardOutput: .capture(limit: onLine == nil ? Self.mostOutput : 1 << 16),
                 standardError: .capture(limit: 1 << 16), deathSignal: SIGKILL)
-            Self.lower(child, isBulk: isBulk)
+            Self.lowerProcessPriority(child, isBulk: isBulk)
             var splitter = LineSplitter()
             exit = try child.finish(until: deadline, isWanted: isWanted) { stream, piece in
                 if stream == .output, let onLine { splitter.lines(after: piece).forEach(onLine) }
@@ -212,7 +212,7 @@ public struct PgBackRest: Sendable {
     /// processes inherit both changes.
     ///
     /// Errors are ignored. They occur only if the process has already exited or already has a lower priority.
-    private static func lower(_ child: ChildProcess, isBulk: Bool) {
+    private static func lowerProcessPriority(_ child: ChildProcess, isBulk: Bool) {
         try? Files.overwrite("/proc/\(child.pid)/oom_score_adj", Array("0".utf8))
         if isBulk { setpriority(Int32(PRIO_PGRP.rawValue), id_t(child.pid), 10) }
     }
@@ -229,7 +229,8 @@ public struct PgBackRest: Sendable {
             let parts = line.utf8.split(separator: UInt8(ascii: "="), maxSplits: 1)
                 .map { String(decoding: $0, as: UTF8.self) }
             guard parts.count == 2 else { return nil }
-            return BackupRepository.Name.secrets.contains(parts[0]) || parts[1].count >= 8 ? parts[1] : nil
+            return BackupRepository.OptionName.secrets.contains(parts[0]) || parts[1].count >= 8
+                ? parts[1] : nil
         }
         return secrets.sorted { $0.count > $1.count }.reduce(text) { $0.replacing($1, with: "<hidden>") }
     }

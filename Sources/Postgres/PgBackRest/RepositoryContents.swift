@@ -32,7 +32,7 @@ extension PgBackRest {
     /// Extracts the progress of a restore, as a fraction from 0 to 1, from a pgBackRest log line such as
     /// `DETAIL: restore file base/5/2615 (8KB, 32.97%) checksum 0508…`. It returns nil for a line without a
     /// percentage.
-    package static func restoredShare(in line: String) -> Double? {
+    package static func restoreProgressFraction(in line: String) -> Double? {
         let bytes = line.utf8
         guard let end = bytes.lastIndex(of: UInt8(ascii: "%")),
             let start = bytes[..<end].lastIndex(of: UInt8(ascii: " ")),
@@ -107,7 +107,8 @@ extension BackupError {
                         + "changed"
             return BackupError("\(repository.location) \(cause)", status: status)
         }
-        let unreachable = "\(repository[BackupRepository.Name.endpoint] ?? "the directory") can't be reached"
+        let unreachable =
+            "\(repository[BackupRepository.OptionName.endpoint] ?? "the directory") can't be reached"
         let causes = [
             ("InvalidAccessKeyId", "the S3 server does not know the key id"),
             ("SignatureDoesNotMatch", "the S3 server rejects the secret key"),

@@ -3,7 +3,7 @@ public import Supervision
 /// Interprets the pgBackRest options that are stored for a backup repository.
 extension BackupRepository {
     /// The names of the pgBackRest options that Matriarch reads or sets.
-    public enum Name {
+    public enum OptionName {
         public static let endpoint = "repo1-s3-endpoint"
         public static let port = "repo1-storage-port"
         public static let region = "repo1-s3-region"
@@ -58,8 +58,8 @@ extension BackupRepository {
     public var isS3: Bool { location.hasPrefix("s3://") }
     /// Whether the repository is a directory in a mounted file system. A location that looks like a local
     /// path is not enough, because the option `repo1-type` can make it a path on a remote server.
-    public var isDirectory: Bool { !isS3 && ["posix", "cifs"].contains(self[Name.type] ?? "posix") }
-    public var isEncrypted: Bool { self[Name.passphrase] != nil }
+    public var isDirectory: Bool { !isS3 && ["posix", "cifs"].contains(self[OptionName.type] ?? "posix") }
+    public var isEncrypted: Bool { self[OptionName.passphrase] != nil }
 
     public subscript(name: String) -> String? { (options + secrets).first { $0.name == name }?.value }
 

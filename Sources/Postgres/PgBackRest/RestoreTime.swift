@@ -23,7 +23,7 @@ public struct RestoreTime: Hashable, Comparable, Sendable, CustomStringConvertib
     /// The time in the form `2026-12-18 14:00:00.25+00`, which both Postgres and the function `read` can
     /// parse.
     public var description: String {
-        let whole = BackupText.time(microseconds / 1_000_000)
+        let whole = BackupTimeFormatter.time(microseconds / 1_000_000)
         var fraction = "." + String(1_000_000 + microseconds % 1_000_000).dropFirst()
         while fraction.last == "0" { fraction.removeLast() }
         return whole + (fraction == "." ? "" : fraction) + "+00"

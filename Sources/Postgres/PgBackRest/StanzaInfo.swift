@@ -16,9 +16,9 @@ package struct StanzaInfo: Decodable {
     }
     package struct Repository: Decodable { package let status: Status }
     /// A reference to an entry of `db` by its `id`.
-    package struct Reference: Decodable { package let id: Int }
+    package struct DatabaseReference: Decodable { package let id: Int }
     /// A pair of values for the start and the end of a backup.
-    package struct Ends<Value: Decodable>: Decodable { package let start, stop: Value }
+    package struct StartAndStop<Value: Decodable>: Decodable { package let start, stop: Value }
     /// One Postgres instance, identified by its system identifier and major version, that the stanza has
     /// backed up.
     package struct Database: Decodable {
@@ -33,31 +33,31 @@ package struct StanzaInfo: Decodable {
     }
     package struct Archive: Decodable {
         package let id: String
-        package let database: Reference
+        package let database: DatabaseReference
         package let max: String?
     }
     package struct Backup: Decodable {
         package struct Sizes: Decodable {
-            package struct Stored: Decodable { package let delta: UInt64 }
+            package struct RepositorySize: Decodable { package let delta: UInt64 }
             package let size: UInt64
-            package let repository: Stored
+            package let repository: RepositorySize
         }
         /// A tablespace that the backup contains.
-        struct Space: Decodable { let oid: UInt32 }
+        struct TablespaceEntry: Decodable { let oid: UInt32 }
 
         package let label: String
         package let type: BackupKind
-        package let database: Reference
+        package let database: DatabaseReference
         /// The names of the first and the last WAL segment that the backup needs. They are absent for a
         /// backup of a stopped Postgres, which needs no archived WAL.
-        package let archive: Ends<String?>?
-        package let lsn: Ends<LSN?>?
-        package let timestamp: Ends<Int64>
+        package let archive: StartAndStop<String?>?
+        package let lsn: StartAndStop<LSN?>?
+        package let timestamp: StartAndStop<Int64>
         package let info: Sizes
         package let error: Bool?
         package let reference: [String]?
         /// The tablespaces in the backup. pgBackRest lists them only if `info` is run with `--set`.
-        let tablespace: [Space]?
+        let tablespace: [TablespaceEntry]?
     }
 
     package let status: Status

@@ -11,7 +11,7 @@ internal import Platform
 public final class CancelAudit {
     /// The sessions that a cancel may have affected. Each is identified by its client's TCP port, as Postgres
     /// sees it. If clients on two machines use the same port number, both count as affected.
-    public struct Finding: Equatable, Sendable {
+    public struct AffectedSessions: Equatable, Sendable {
         /// The clients that may already have committed. The proxy may pass their replies on once all WAL
         /// written so far has been replicated.
         public var committed: Set<UInt16> = []
@@ -33,7 +33,7 @@ public final class CancelAudit {
     }
 
     /// A snapshot of the primary's transactions and backends, taken before the cancel is delivered.
-    struct Mark: Sendable {
+    struct BackendSnapshot: Sendable {
         var nextXID: String
         /// The IDs of the prepared transactions, separated by commas; nil if `max_prepared_transactions` is
         /// 0.
@@ -49,7 +49,7 @@ public final class CancelAudit {
     private static let grace = Duration.milliseconds(5)
 
     private let finder: ClientFinder
-    private var marks: [UInt64: Mark] = [:]
+    private var marks: [UInt64: BackendSnapshot] = [:]
     /// The callers of `findWaitingCommit` that arrived while a query was running, and that share the next
     /// query. The value is nil while no such query is running.
     private var nextLook: [(Bool) -> Void]?
@@ -107,7 +107,7 @@ public final class CancelAudit {
     ///
     /// - Parameter done: Called with the affected sessions, or with nil if the mark is unknown or has
     ///   expired. It is never called if Postgres does not answer.
-    public func findTouched(since id: UInt64, _ done: @escaping (Finding?) -> Void) {
+    public func findTouched(since id: UInt64, _ done: @escaping (AffectedSessions?) -> Void) {
         guard let mark = marks[id] else { return done(nil) }
         finder.run(Self.readBackends) { [self] first in
             guard let first else { return }
@@ -148,12 +148,16 @@ public final class CancelAudit {
     /// Reads a snapshot of the primary. The next transaction ID is read before the backends, so that no
     /// transaction is missed: a transaction with a lower ID has either finished, or appears in the list of
     /// backends.
-    @Sendable static func readMark(_ line: ClientFinder.Line) throws(PostgresError) -> Mark {
+    @Sendable static func readMark(_ line: ClientFinder.LookupSession) throws(PostgresError)
+        -> BackendSnapshot
+    {
         let row = try line.query("select \(nextXID), \(prepared)").first ?? [nil, nil]
-        return Mark(nextXID: row[0] ?? "", prepared: row[1], backends: try readBackends(line))
+        return BackendSnapshot(nextXID: row[0] ?? "", prepared: row[1], backends: try readBackends(line))
     }
 
-    @Sendable static func readBackends(_ line: ClientFinder.Line) throws(PostgresError) -> [String: Backend] {
+    @Sendable static func readBackends(_ line: ClientFinder.LookupSession) throws(PostgresError) -> [String:
+        Backend]
+    {
         var found: [String: Backend] = [:]
         for row in try line.query(backends).cells {
             guard let pid = row[0], let host = row[1], let port = row[2].flatMap({ UInt16($0) }) else {
@@ -173,8 +177,8 @@ public final class CancelAudit {
     ///
     /// - Parameter first: The backends as they were just after the cancel signal.
     static func compare(
-        _ mark: Mark, _ first: [String: Backend], _ line: ClientFinder.Line
-    ) throws(PostgresError) -> Finding {
+        _ mark: BackendSnapshot, _ first: [String: Backend], _ line: ClientFinder.LookupSession
+    ) throws(PostgresError) -> AffectedSessions {
         let now = try readBackends(line)
         let open = Set(now.values.compactMap(\.xid))
         let committed = try line.query(committedSince, [mark.nextXID]).cells.map {
@@ -189,7 +193,7 @@ public final class CancelAudit {
             let after = try line.query("select \(prepared)").value
             hasUnknownWriter = !writers.isEmpty || after != before
         }
-        var finding = Finding()
+        var finding = AffectedSessions()
         for (pid, before) in mark.backends {
             let hasRun = !before.isIdle || now[pid] != before
             if writers[pid] != nil || hasUnknownWriter && hasRun { finding.committed.insert(before.port) }

@@ -7,7 +7,7 @@ public final class ClientFinder {
     /// The timeout for one query, including the time to open a new session.
     private static let budget = Duration.seconds(1)
 
-    private let line: Line
+    private let line: LookupSession
     private let worker: WorkerThread
     let loop: EventLoop
     private let rest: Duration
@@ -21,7 +21,7 @@ public final class ClientFinder {
     public init(instance: PostgresInstance, loop: EventLoop, rest: Duration = .seconds(10))
         throws(SystemError)
     {
-        line = Line(instance)
+        line = LookupSession(instance)
         worker = try WorkerThread(name: "pg-clients", loop: loop, capacity: 256)
         (self.loop, self.rest) = (loop, rest)
     }
@@ -80,7 +80,8 @@ public final class ClientFinder {
     /// - Parameter done: Called on the event loop with the job's result, or with nil if the job fails or
     ///   Postgres does not answer in time.
     func run<Answer: Sendable>(
-        _ job: @escaping @Sendable (Line) throws(PostgresError) -> Answer, _ done: @escaping (Answer?) -> Void
+        _ job: @escaping @Sendable (LookupSession) throws(PostgresError) -> Answer,
+        _ done: @escaping (Answer?) -> Void
     ) {
         let line = line
         let attempt: @Sendable () -> Result<Answer, PostgresError> = {
@@ -115,7 +116,7 @@ public final class ClientFinder {
     /// new session for each lookup would let a stranger make the server start many processes.
     ///
     /// The class is `@unchecked Sendable` because only the worker thread uses it.
-    final class Line: @unchecked Sendable {
+    final class LookupSession: @unchecked Sendable {
         private static let question = """
             select host(client_addr), client_port from pg_stat_activity where pid = $1
             """
@@ -154,7 +155,7 @@ public final class ClientFinder {
             session = nil
             let new = try instance.openSession(until: deadline)
             let rows = try new.query(statement, values, until: deadline)
-            session = new.isBorrowed ? nil : new
+            session = new.isInForeignDatabase ? nil : new
             return rows
         }
 

@@ -16,7 +16,7 @@ public final class ConnectionProbe: Sendable {
     private static let queryTurns = 4
 
     /// The result of the probes so far.
-    public struct Finding: Hashable, Sendable {
+    public struct ConnectionProbeResult: Hashable, Sendable {
         /// The start time of the latest probe that Postgres answered, whether it accepted or refused the
         /// login. The value is nil until a probe has been answered.
         public var passedAt: Instant?
@@ -35,21 +35,21 @@ public final class ConnectionProbe: Sendable {
     private let instance: PostgresInstance
     /// The thread that runs the probe. The caller turns probing on with `want(true)` while Postgres is
     /// running.
-    public let thread: ProbeThread<Finding>
+    public let thread: ProbeThread<ConnectionProbeResult>
 
     public init(instance: PostgresInstance) throws(SystemError) {
         self.instance = instance
-        thread = try ProbeThread(every: Self.interval, Finding())
+        thread = try ProbeThread(every: Self.interval, ConnectionProbeResult())
     }
 
     /// Starts the probe's thread. Call this method only once.
     public func start() throws(SystemError) {
         try thread.start(name: "pg-knock") { [self] isWanted, before in
-            isWanted ? probe(before) : Finding(passedAt: before.passedAt)
+            isWanted ? probe(before) : ConnectionProbeResult(passedAt: before.passedAt)
         }
     }
 
-    private func probe(_ before: Finding) -> Finding {
+    private func probe(_ before: ConnectionProbeResult) -> ConnectionProbeResult {
         let began = BootClock.now()
         var found = before
         let fault: String?
@@ -58,7 +58,7 @@ public final class ConnectionProbe: Sendable {
             var parameters = instance.clientParameters
             parameters["options"]? += SessionOptions.text(SessionOptions.unlogged)
             let session = try instance.openSession(with: parameters, until: .after(Self.untilItEnds))
-            let isPlain = before.plainTurns > 0 && before.lastFault == nil && !session.isBorrowed
+            let isPlain = before.plainTurns > 0 && before.lastFault == nil && !session.isInForeignDatabase
             found.plainTurns = isPlain ? before.plainTurns - 1 : Self.queryTurns - 1
             fault = isPlain ? nil : try examine(session, counting: &found.sessions)
         } catch {
@@ -85,7 +85,7 @@ public final class ConnectionProbe: Sendable {
     {
         let slots = try session.query(Self.slots, until: .after(Self.untilItEnds))
         sessions = slots.value.flatMap { Int($0) }
-        let unread = try session.query(SettingsWatch.unread, until: .after(Self.untilItEnds))
+        let unread = try session.query(SettingsMonitor.unread, until: .after(Self.untilItEnds))
         return slots.first.flatMap(Self.exhaustion) ?? unread.value ?? rememberDatabases(session)
     }
 
@@ -138,7 +138,7 @@ public final class ConnectionProbe: Sendable {
             return
                 "Postgres refuses the agent's own role (\(state): \(error.message)). Check that the role "
                 + "exists and may log in. Also check that nobody changed "
-                + "\(AccessRules.hbaFile(instance)) or \(AccessRules.identFile(instance))"
+                + "\(AccessFileGenerator.hbaFile(instance)) or \(AccessFileGenerator.identFile(instance))"
         }
         return "Postgres refuses the agent's sessions (\(state)): \(error.message)"
     }

@@ -9,14 +9,14 @@ internal import Synchronization
 /// is not polled.
 public final class LSNWatch: Sendable {
     /// A caller's request that has not been answered yet.
-    private struct Wait: Sendable {
+    private struct PendingLSNWait: Sendable {
         let target: LSN?
         let deadline: Deadline
-        let answer: @Sendable (WALAnswer) -> Void
+        let answer: @Sendable (WALWaitResult) -> Void
     }
 
     private struct State {
-        var waits: [Wait] = []
+        var waits: [PendingLSNWait] = []
         var isStopped = false
     }
 
@@ -29,7 +29,7 @@ public final class LSNWatch: Sendable {
     private static let budget = Duration.seconds(1)
     /// How long the session stays open after its last use. It is kept because most callers soon ask again.
     private static let rest = Duration.seconds(10)
-    private static let stopped = WALAnswer.unknown("the agent is being stopped")
+    private static let stopped = WALWaitResult.unknown("the agent is being stopped")
 
     private static let question = """
         select case when pg_is_in_recovery() then pg_last_wal_replay_lsn()
@@ -67,10 +67,11 @@ public final class LSNWatch: Sendable {
     ///   - target: The LSN to wait for, or nil to get the current LSN without waiting.
     ///   - answer: Called exactly once, normally on the polling thread. The call comes no later than `budget`
     ///     after the deadline.
-    public func ask(_ target: LSN?, by deadline: Deadline, _ answer: @escaping @Sendable (WALAnswer) -> Void)
-    {
+    public func ask(
+        _ target: LSN?, by deadline: Deadline, _ answer: @escaping @Sendable (WALWaitResult) -> Void
+    ) {
         let isStopped = state.withLock { state in
-            let wait = Wait(target: target, deadline: deadline, answer: answer)
+            let wait = PendingLSNWait(target: target, deadline: deadline, answer: answer)
             if !state.isStopped { state.waits.append(wait) }
             return state.isStopped
         }
@@ -126,10 +127,10 @@ public final class LSNWatch: Sendable {
         return Self.retry
     }
 
-    private func settle(_ verdict: (Wait, Instant) -> WALAnswer?) {
+    private func settle(_ verdict: (PendingLSNWait, Instant) -> WALWaitResult?) {
         let now = BootClock.now()
-        let ended: [(Wait, WALAnswer)] = state.withLock { state in
-            var (left, ended): ([Wait], [(Wait, WALAnswer)]) = ([], [])
+        let ended: [(PendingLSNWait, WALWaitResult)] = state.withLock { state in
+            var (left, ended): ([PendingLSNWait], [(PendingLSNWait, WALWaitResult)]) = ([], [])
             for wait in state.waits {
                 if let answer = verdict(wait, now) { ended.append((wait, answer)) } else { left.append(wait) }
             }

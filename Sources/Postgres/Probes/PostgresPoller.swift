@@ -23,8 +23,8 @@ public final class PostgresPoller: Sendable {
     private let quickUntil = Atomic(Instant.zero)
     private let isClose = Atomic<Bool>(false)
     private let isYielding = Atomic<Bool>(false)
-    private let upkeep: PrimaryUpkeep
-    private let functions: ProbeThread<FunctionUpkeep>
+    private let upkeep: PrimaryMaintenance
+    private let functions: ProbeThread<FunctionMaintenance>
     private let isQuorum = Atomic<Bool>(false)
     private let expectsSwitchover = Atomic<Bool>(false)
     private let stopped = Atomic<Bool>(false)
@@ -42,12 +42,13 @@ public final class PostgresPoller: Sendable {
     ) throws(SystemError) {
         self.instance = instance
         self.publish = publish
-        upkeep = PrimaryUpkeep(instance: instance, tell: tell)
-        functions = try ProbeThread(every: FunctionUpkeep.interval, FunctionUpkeep(instance: instance))
+        upkeep = PrimaryMaintenance(instance: instance, tell: tell)
+        functions = try ProbeThread(
+            every: FunctionMaintenance.interval, FunctionMaintenance(instance: instance))
         bell = try MessageQueue(capacity: 1)
     }
 
-    /// Starts the polling thread, and the thread for `FunctionUpkeep`. Call this method only once.
+    /// Starts the polling thread, and the thread for `FunctionMaintenance`. Call this method only once.
     public func start() throws(SystemError) {
         try functions.start(name: "pg-functions") { isPrimary, before in
             var upkeep = before
@@ -69,25 +70,25 @@ public final class PostgresPoller: Sendable {
     public func hurry() {
         let until = Deadline.after(Self.quickAfterOrder)
         quickUntil.store(until, ordering: .releasing)
-        lookOnce()
+        pollOnce()
     }
 
     /// Sets whether extra polls are suppressed, so that the poller keeps to the `steady` interval. This is
     /// used while an operation runs that delivers its own status report when it finishes. Any thread may call
     /// this method.
-    func yield(_ isWanted: Bool) { isYielding.store(isWanted, ordering: .releasing) }
+    func suppressExtraPolls(_ isWanted: Bool) { isYielding.store(isWanted, ordering: .releasing) }
 
     /// Triggers one poll at once, without changing the poll interval. Any thread may call this method.
-    public func lookOnce() {
+    public func pollOnce() {
         // The result is ignored, because a full queue means that a wake-up is already pending.
         _ = bell.push(true)
     }
 
     /// Turns polling at the very short interval `close` on or off. It is on while a decision is waiting for
     /// the standbys to acknowledge WAL. Any thread may call this method.
-    public func lookClosely(_ isWanted: Bool) {
+    public func setFastPolling(_ isWanted: Bool) {
         let was = isClose.exchange(isWanted, ordering: .acquiringAndReleasing)
-        if isWanted, !was { lookOnce() }
+        if isWanted, !was { pollOnce() }
     }
 
     /// Sets whether the cluster uses synchronous replication. If so, the agent makes the commits of
@@ -98,15 +99,15 @@ public final class PostgresPoller: Sendable {
     /// Sets whether the primary is about to stop for a switchover. Any thread may call this method.
     public func note(expectsSwitchover isExpected: Bool) {
         let was = expectsSwitchover.exchange(isExpected, ordering: .acquiringAndReleasing)
-        if isExpected, !was { lookOnce() }
+        if isExpected, !was { pollOnce() }
     }
 
     /// The most recently published report; nil before the first report. Any thread may read this property.
     public var latest: PostgresReport? { last.withLock { $0 } }
 
     private func followAddresses() {
-        guard !HostAddresses.lastWritten(for: instance).isEmpty else { return }
-        do { try Gate(instance: instance).followAddresses() } catch {
+        guard !HostAddressCache.lastWritten(for: instance).isEmpty else { return }
+        do { try WALReceiverGate(instance: instance).refreshUpstreamAddresses() } catch {
             Log.warning(
                 "the agent can't update the standby with the current addresses of its upstream server",
                 [("error", "\(error)")])
@@ -116,7 +117,7 @@ public final class PostgresPoller: Sendable {
     private func run() {
         let statusQuery = StatusQuery(instance, options: SessionOptions.unlogged)
         var startingSince: Instant?
-        var pace = RetryPace(instance)
+        var pace = WALRetryBackoff(instance)
         var segments = SparseSegments(instance)
         while !stopped.load(ordering: .acquiring) {
             let report = statusQuery.look()
@@ -135,7 +136,7 @@ public final class PostgresPoller: Sendable {
             if report?.state == .starting {
                 let since = startingSince ?? BootClock.now()
                 startingSince = since
-                wait(Deadline.rest(since: since, within: Self.quick...Self.steady))
+                wait(Deadline.growingPollInterval(since: since, within: Self.quick...Self.steady))
             } else {
                 startingSince = nil
                 wait(rest)

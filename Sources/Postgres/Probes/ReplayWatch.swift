@@ -9,7 +9,7 @@ internal import Supervision
 /// long or the machine is busy, the process never sleeps at all.
 struct ReplayWatch {
     /// The observations of the startup process since replay last made progress.
-    struct Standstill {
+    struct ReplayStall {
         private static let timeout = Duration.seconds(5)
         private static let leastSleeps = 5
         /// How often the process must go back to an earlier segment before that proves a loop. Two times are
@@ -17,7 +17,7 @@ struct ReplayWatch {
         /// come after the LSNs were read.
         private static let leastReturns = 3
 
-        fileprivate let process: ProcessTable.Entry.Name
+        fileprivate let process: ProcessTable.Entry.ProcessIdentity
         fileprivate let lsns: [LSN?]
         fileprivate let furthest: Substring
         fileprivate var latest: Substring
@@ -31,17 +31,17 @@ struct ReplayWatch {
 
         /// Whether the process keeps rereading the same WAL. If the caller of `look` passed LSNs, this proves
         /// that no complete record follows those LSNs.
-        var goesInCircles: Bool { returns >= Self.leastReturns }
+        var isRereadingWAL: Bool { returns >= Self.leastReturns }
 
         /// Whether replay appears to have reached the end of the WAL. This is only a guess. A wrong guess
-        /// costs no more than a restart of Postgres, because `ClosedStandby.read` then determines the true
+        /// costs no more than a restart of Postgres, because `UnconnectableStandby.read` then determines the true
         /// end.
         var seemsFinal: Bool {
-            (goesInCircles || sleeps >= Self.leastSleeps) && since.elapsed >= Self.timeout
+            (isRereadingWAL || sleeps >= Self.leastSleeps) && since.elapsed >= Self.timeout
         }
     }
 
-    private var standstill: Standstill?
+    private var standstill: ReplayStall?
 
     /// Observes the startup process once.
     ///
@@ -49,7 +49,7 @@ struct ReplayWatch {
     ///   if Postgres can't be queried.
     /// - Returns: The observations since replay last made progress. The result is nil if replay has advanced
     ///   since the previous call, or has not begun.
-    mutating func look(at postmaster: Postmaster, lsns: [LSN?] = []) -> Standstill? {
+    mutating func look(at postmaster: Postmaster, lsns: [LSN?] = []) -> ReplayStall? {
         guard let process = try? postmaster.startup(), let segment = Self.segment(of: process.pid) else {
             standstill = nil
             return nil
@@ -57,7 +57,7 @@ struct ReplayWatch {
         guard var known = standstill, known.process == process.name, known.lsns == lsns,
             segment <= known.furthest || !lsns.isEmpty
         else {
-            standstill = Standstill(process: process.name, lsns: lsns, furthest: segment, latest: segment)
+            standstill = ReplayStall(process: process.name, lsns: lsns, furthest: segment, latest: segment)
             return nil
         }
         if process.state == "S" { known.sleeps += 1 }

@@ -6,22 +6,24 @@ public import Supervision
 /// This probe does not share a thread with `StorageProbe`, which tests the WAL disk. Otherwise a hanging
 /// tablespace would be mistaken for a hanging WAL disk.
 public final class SpaceProbe: Sendable {
-    private struct Finding {
+    private struct DiskMeasurement {
         let takenAt = BootClock.now()
         var disks: [DiskUse] = []
     }
 
     private let instance: PostgresInstance
-    private let thread: ProbeThread<Finding>
+    private let thread: ProbeThread<DiskMeasurement>
 
     public init(instance: PostgresInstance) throws(SystemError) {
         self.instance = instance
-        thread = try ProbeThread(every: .seconds(1), whileWanted: .milliseconds(100), Finding())
+        thread = try ProbeThread(every: .seconds(1), whileWanted: .milliseconds(100), DiskMeasurement())
     }
 
     /// Starts the probe's thread, which runs until the process exits. Call this method only once.
     public func start() throws(SystemError) {
-        try thread.start(name: "space-probe") { [instance] _, _ in Finding(disks: Self.disks(of: instance)) }
+        try thread.start(name: "space-probe") { [instance] _, _ in
+            DiskMeasurement(disks: Self.disks(of: instance))
+        }
     }
 
     /// Sets whether to measure every 100 ms instead of every second, because little space is left. Any thread

@@ -27,7 +27,7 @@ public final class StatisticsSampler: Sendable {
     private static let idleTime = Duration.seconds(600)
 
     /// One query that the sampler runs.
-    public struct Question: Sendable {
+    public struct SampledQuery: Sendable {
         let statement: String
         let isCostly: Bool
 
@@ -43,16 +43,16 @@ public final class StatisticsSampler: Sendable {
     }
 
     /// The state that the sampler's thread keeps between two samples.
-    struct Memory {
+    struct SamplerState {
         fileprivate var session: Connection?
         /// The results that may be reused in later samples, with the time at which each was read. The key is
         /// the SQL text.
-        fileprivate var answers: [String: (answer: Answer, at: Instant)] = [:]
+        fileprivate var answers: [String: (answer: QueryResult, at: Instant)] = [:]
         fileprivate var warning = ThrottledWarning()
     }
 
     /// The rows that one query returned, and the time that the query took.
-    public struct Answer: Sendable {
+    public struct QueryResult: Sendable {
         public var rows: [[String?]]
         public var took: Duration
     }
@@ -60,14 +60,14 @@ public final class StatisticsSampler: Sendable {
     /// The outcome of running all queries once.
     public enum Sample: Sendable {
         /// The result of each query, in the order of the queries.
-        case answers([Answer])
+        case answers([QueryResult])
         /// Postgres could not be queried. The value is the error message.
         case failed(String)
         case notRunning
     }
 
     private let instance: PostgresInstance
-    private let questions: @Sendable (Int) -> [Question]
+    private let questions: @Sendable (Int) -> [SampledQuery]
     private let isUp: @Sendable () -> Bool
     private let publish: @Sendable (Sample) -> Void
     private let readAt = Mutex<Instant?>(nil)
@@ -79,7 +79,7 @@ public final class StatisticsSampler: Sendable {
     ///   - poller: The status poller, whose latest report shows whether Postgres accepts queries.
     ///   - publish: Called on the sampler's thread with each sample.
     public init(
-        instance: PostgresInstance, questions: @escaping @Sendable (Int) -> [Question],
+        instance: PostgresInstance, questions: @escaping @Sendable (Int) -> [SampledQuery],
         poller: PostgresPoller,
         publish: @escaping @Sendable (Sample) -> Void
     ) {
@@ -98,14 +98,14 @@ public final class StatisticsSampler: Sendable {
     /// thread may call this method.
     public func noteReader() { readAt.withLock { $0 = BootClock.now() } }
 
-    private func rest(after answer: Answer, to question: Question) -> Duration {
+    private func rest(after answer: QueryResult, to question: SampledQuery) -> Duration {
         let least = question.isCostly ? answer.took * Self.restsForEach : .zero
         let isRead = readAt.withLock { $0.map { $0.elapsed < Self.idleTime } ?? false }
         return isRead ? least : max(least, min(answer.took * Self.idleRestsForEach, Self.idleTime))
     }
 
     private func run() {
-        var memory = Memory()
+        var memory = SamplerState()
         while true {
             let began = BootClock.now()
             let sample = take(&memory)
@@ -116,7 +116,7 @@ public final class StatisticsSampler: Sendable {
         }
     }
 
-    private func take(_ memory: inout Memory) -> Sample {
+    private func take(_ memory: inout SamplerState) -> Sample {
         guard isUp() else {
             memory.session = nil
             return .notRunning
@@ -136,10 +136,10 @@ public final class StatisticsSampler: Sendable {
         }
     }
 
-    func ask(_ memory: inout Memory) throws(PostgresError) -> [Answer] {
+    func ask(_ memory: inout SamplerState) throws(PostgresError) -> [QueryResult] {
         let deadline = Deadline.after(Self.budget)
         let session = try instance.session(keptIn: &memory.session, Self.settings, until: deadline)
-        var answers: [Answer] = []
+        var answers: [QueryResult] = []
         for question in questions(session.version.major) {
             if let kept = memory.answers[question.statement],
                 kept.at.elapsed < rest(after: kept.answer, to: question)
@@ -156,8 +156,8 @@ public final class StatisticsSampler: Sendable {
     }
 
     private func ask(
-        _ question: Question, _ session: Connection, _ warning: inout ThrottledWarning
-    ) throws(PostgresError) -> Answer {
+        _ question: SampledQuery, _ session: Connection, _ warning: inout ThrottledWarning
+    ) throws(PostgresError) -> QueryResult {
         let began = BootClock.now()
         var rows: [[String?]] = []
         do { rows = try session.query(question.statement, until: .after(Self.timeout)).cells } catch {
@@ -166,7 +166,7 @@ public final class StatisticsSampler: Sendable {
             guard case .server = error.kind, !session.isBroken else { throw error }
             warning.log("some metrics are missing", [("error", error.description)])
         }
-        return Answer(rows: rows, took: began.elapsed)
+        return QueryResult(rows: rows, took: began.elapsed)
     }
 
     private static let settings =

@@ -10,27 +10,27 @@ internal import Supervision
 final class StatusQuery {
     private let instance: PostgresInstance
     private let options: [String]
-    private let gate: Gate
+    private let gate: WALReceiverGate
     private var session: Connection?
     /// A session whose query has timed out. It is kept because an overloaded Postgres answers in an existing
     /// session sooner than it accepts a new login.
     private var lateSession: Connection?
     /// The postmaster that `session` belongs to. If the postmaster changes, the session no longer exists.
     private var served: (postmaster: Postmaster, handle: ProcessHandle?)?
-    private var checkedVersion: Files.Stamp?
-    private var control: (stamp: Files.Stamp, programs: String, data: ControlData)?
-    private var listed: (stamp: Files.Stamp, timelines: [Timeline])?
+    private var checkedVersion: Files.FileVersionStamp?
+    private var control: (stamp: Files.FileVersionStamp, programs: String, data: ControlData)?
+    private var listed: (stamp: Files.FileVersionStamp, timelines: [Timeline])?
     private var unansweredSince: Instant?
     /// After Postgres has refused a login because it is starting or stopping, the agent makes no new login
     /// until this time, unless `postmaster.pid` shows that the server is ready.
     private var refusesUntil = Deadline.zero
     private var last: PostgresReport?
     private var version: String?
-    private let settings = SettingsWatch()
-    private var tls: TLSWatch
+    private let settings = SettingsMonitor()
+    private var tls: TLSDriftMonitor
     private var tuning = TuningWatch()
     private var replayWatch = ReplayWatch()
-    /// What the last query found for `PrimaryUpkeep` to repair on a primary: the agent's usual database is
+    /// What the last query found for `PrimaryMaintenance` to repair on a primary: the agent's usual database is
     /// unavailable, or a subscription commits without waiting for standbys.
     private(set) var upkeep = (isBorrowing: false, hasWeakSubscriptions: false)
     private var refusalWarning = ThrottledWarning()
@@ -46,8 +46,8 @@ final class StatusQuery {
 
     init(_ instance: PostgresInstance, options: [String] = []) {
         (self.instance, self.options) = (instance, options)
-        gate = Gate(instance: instance)
-        tls = TLSWatch(instance)
+        gate = WALReceiverGate(instance: instance)
+        tls = TLSDriftMonitor(instance)
     }
 
     /// Returns a report on the current state of Postgres. Returns nil if Postgres did not answer, but has not
@@ -82,26 +82,26 @@ final class StatusQuery {
         if report?.state != .absent, ReplayPause(instance: instance).isMarked {
             report?.isReplayPaused = true
         }
-        report?.areCollationsUnchecked = CollationMemory(instance: instance).isOutdated
+        report?.areCollationsUnchecked = CollationCheckFile(instance: instance).isOutdated
         report?.takenAt = began
         return report
     }
 
     private func lookAtServer() -> PostgresReport? {
-        defer { if session?.isBorrowed == true { disconnect() } }
+        defer { if session?.isInForeignDatabase == true { disconnect() } }
         guard let postmaster = postmaster() else { return remember(stopped()) }
         // No login is tried while postmaster.pid shows that the server is not ready, because Postgres forks a
         // process for each login that it refuses.
         if !refusesUntil.isPast, PostmasterFile(in: instance.dataDirectory)?.isReady == false {
             return remember(closed(postmaster))
         }
-        if lateSession?.resume() == true { (session, unansweredSince) = (lateSession.take(), nil) }
+        if lateSession?.discardLateResult() == true { (session, unansweredSince) = (lateSession.take(), nil) }
         let isOld = session != nil
         do {
             return remember(try ask(postmaster))
         } catch {
             if let session, let error = error as? PostgresError { rewriteControlFile(after: error, session) }
-            if (error as? PostgresError)?.kind == .timedOut, session?.isBorrowed == false {
+            if (error as? PostgresError)?.kind == .timedOut, session?.isInForeignDatabase == false {
                 lateSession = session
             }
             session = nil
@@ -182,7 +182,10 @@ final class StatusQuery {
         let gate = last?.state == .primary ? .open : gateState(postmaster)
         let isUnfed = gate == .closed || last?.state == .standby && last?.streaming == false
         let replay = isUnfed ? try replay(session, deadline) : nil
-        guard let facts = Facts(try session.query(repeated: Facts.question, until: deadline)) else {
+        guard
+            let facts = ServerStatusRow(
+                try session.query(repeated: ServerStatusRow.question, until: deadline))
+        else {
             throw PostgresError(.lost, "asking Postgres whether it is a primary or a standby", "no answer")
         }
         var report = PostgresReport(state: facts.isRecovering ? .standby : .primary, takenAt: Self.now)
@@ -194,7 +197,7 @@ final class StatusQuery {
         if facts.isRecovering {
             report.gate = gate
             let isExhausted =
-                replay == .exhausted || (replay == .underWay && goesInCircles(postmaster, facts))
+                replay == .exhausted || (replay == .underWay && isRereadingWAL(postmaster, facts))
             report.isReplayHeldUp = gate == .closed && replay == .heldUp
             report.hasReplayedAll = gate == .closed && isExhausted
             report.hasBacklog = facts.stream == nil && !isExhausted
@@ -204,56 +207,57 @@ final class StatusQuery {
             report.slotDigest = facts.slotDigest
             report.checkpointTimeline = facts.checkpointTimeline
             report.standbys = try standbys(session, deadline)
-            upkeep = (session.isBorrowed, facts.hasWeakSubscriptions)
+            upkeep = (session.isInForeignDatabase, facts.hasWeakSubscriptions)
         }
         try askSettings(session, of: postmaster, &report, facts, deadline)
         (unansweredSince, lateSession) = (nil, nil)
         return report
     }
 
-    private func goesInCircles(_ postmaster: Postmaster, _ facts: Facts) -> Bool {
-        replayWatch.look(at: postmaster, lsns: [facts.received, facts.replayed])?.goesInCircles == true
+    private func isRereadingWAL(_ postmaster: Postmaster, _ facts: ServerStatusRow) -> Bool {
+        replayWatch.look(at: postmaster, lsns: [facts.received, facts.replayed])?.isRereadingWAL == true
     }
 
-    private func describeStandby(_ facts: Facts, _ report: inout PostgresReport) throws {
+    private func describeStandby(_ facts: ServerStatusRow, _ report: inout PostgresReport) throws {
         report.replayed = facts.replayed
         report.streaming = facts.stream != nil
         if let stream = facts.stream {
             report.streamingFrom = stream.source
             // If the stream does not use the current TLS settings, its name is left out of the report. The
             // agent then treats it as the wrong stream, and restarts it.
-            let isAsSet = tls.isFollowed(by: stream.conninfo)
-            report.streamingName = isAsSet ? Facts.applicationName(stream.conninfo) : nil
+            let isAsSet = tls.matchesCurrentSettings(by: stream.conninfo)
+            report.streamingName = isAsSet ? ServerStatusRow.applicationName(stream.conninfo) : nil
         }
         guard let end = [facts.received, facts.replayed].compactMap({ $0 }).max() else { return }
         let wal = WALDirectory(instance.dataDirectory)
         let timeline = try wal.timeline(
             atEnd: end, segmentBytes: facts.segmentBytes, knownToBe: facts.recoveryTimeline,
             histories: report.gate == .open ? histories(wal) : nil)
-        let position = Position(timeline: timeline, lsn: end)
+        let position = WALPosition(timeline: timeline, lsn: end)
         report.position = position
-        // `settled` is the final end of the WAL. If the standby has received nothing since it started, pg_wal
+        // `finalWALPosition` is the final end of the WAL. If the standby has received nothing since it started, pg_wal
         // may hold WAL beyond `end`, unless the startup process is already waiting for more WAL.
         guard report.gate == .closed else { return }
         guard facts.received != nil || report.hasReplayedAll else {
             report.endInFiles = endInFiles(on: timeline, segmentBytes: facts.segmentBytes, atLeast: end)
             return
         }
-        report.settled = position
+        report.finalWALPosition = position
         guard report.hasReplayedAll, let whole = facts.replayed else { return }
-        let lastWhole = Position(timeline: timeline, lsn: whole)
-        report.begunRecordEnd = BegunRecord(at: lastWhole, in: wal, segmentBytes: facts.segmentBytes)?.end
+        let lastWhole = WALPosition(timeline: timeline, lsn: whole)
+        report.begunRecordEnd =
+            PartialWALRecord(at: lastWhole, in: wal, segmentBytes: facts.segmentBytes)?.end
     }
 
     /// Reads the end of the WAL from the files in pg_wal. Returns nil if the end can't be determined.
     ///
     /// - Parameter least: The replay LSN, which is a lower bound for the result. After a WAL switch, it lies
     ///   beyond the end of the last record.
-    private func endInFiles(on timeline: Timeline, segmentBytes: UInt64, atLeast least: LSN) -> Position? {
+    private func endInFiles(on timeline: Timeline, segmentBytes: UInt64, atLeast least: LSN) -> WALPosition? {
         let wal = WALDirectory(instance.dataDirectory)
         do {
-            let end = try WALEnd(wal: wal, timeline: timeline, segmentBytes: segmentBytes).read()
-            return end.map { Position(timeline: timeline, lsn: max($0.lsn, least)) }
+            let end = try WALEndFinder(wal: wal, timeline: timeline, segmentBytes: segmentBytes).read()
+            return end.map { WALPosition(timeline: timeline, lsn: max($0.lsn, least)) }
         } catch {
             filesWarning.log("the end of the WAL can't be read from pg_wal", [("error", "\(error)")])
             return nil
@@ -272,7 +276,7 @@ final class StatusQuery {
     }
 
     /// The state of WAL replay on a standby.
-    private enum Replay {
+    private enum ReplayState {
         /// All available WAL has been replayed.
         case exhausted
         /// Replay is blocked by a conflict with a session, for example over a lock or a snapshot.
@@ -281,7 +285,7 @@ final class StatusQuery {
     }
 
     /// Derives the replay state from the startup process's wait event.
-    private func replay(_ session: Connection, _ deadline: Deadline) throws -> Replay {
+    private func replay(_ session: Connection, _ deadline: Deadline) throws -> ReplayState {
         let question =
             "select wait_event, wait_event_type = 'Lock' from pg_stat_activity where backend_type = 'startup'"
         let wait = try session.query(repeated: question, until: deadline).first
@@ -304,12 +308,14 @@ final class StatusQuery {
     }
 
     private func askSettings(
-        _ session: Connection, of postmaster: Postmaster, _ report: inout PostgresReport, _ facts: Facts,
+        _ session: Connection, of postmaster: Postmaster, _ report: inout PostgresReport,
+        _ facts: ServerStatusRow,
         _ deadline: Deadline
     ) throws {
-        let occasion = SettingsWatch.Occasion(loaded: facts.settingsLoaded, replay: facts.replayState)
+        let occasion = SettingsMonitor.SettingsCheckTrigger(
+            loaded: facts.settingsLoaded, replay: facts.replayState)
         let required = { [self] in (try? controlData())?.required }
-        let found = try settings.look(session, occasion, required: required, deadline)
+        let found = try settings.findSettingsProblems(session, occasion, required: required, deadline)
         // Settings with which Postgres has already failed to start are not reported as awaiting a restart.
         report.pendingRestart = found.pending.filter { report.refusedSettings?.names.contains($0) != true }
         report.standbyCapacity = found.standbyCapacity
@@ -317,7 +323,7 @@ final class StatusQuery {
         report.isBelowRequirements = found.unmet != nil
         report.hasDrifted =
             tls.hasDrifted(loaded: facts.settingsLoaded) || found.hasDrifted || tuning.hasDrifted(instance)
-            || HostAddresses.hasDrifted(instance)
+            || HostAddressCache.hasDrifted(instance)
         report.wasStartedPaused = found.wasStartedPaused
         // If a setting is lower than on the primary, Postgres pauses replay by itself. That is not recorded
         // as a pause by the operator.
@@ -328,7 +334,7 @@ final class StatusQuery {
     }
 
     private func isPaused(
-        _ postmaster: Postmaster, _ facts: Facts, _ session: Connection, _ deadline: Deadline
+        _ postmaster: Postmaster, _ facts: ServerStatusRow, _ session: Connection, _ deadline: Deadline
     )
         -> Bool
     {
@@ -367,7 +373,7 @@ final class StatusQuery {
         unansweredSince = since
         guard since.elapsed >= Self.timeout else { return nil }
         if case .server(let state) = error.kind,
-            !state.isOfTheServer && !error.isDamage || error.message.contains(ControlData.checksumError)
+            !state.isServerFault && !error.isDamage || error.message.contains(ControlData.checksumError)
         {
             refusalWarning.log("the agent can't query Postgres", [("error", error.description)])
             return remember(running(roleOnDisk, postmaster, error))
@@ -384,9 +390,9 @@ final class StatusQuery {
         if report.gate == .closed, !report.isStopping { describeRecovery(at: segment, &report) }
         guard roleOnDisk == .standby else { return report }
         report.replaySegment = segment
-        if report.gate == .closed, let end = ClosedStandby(instance: instance).end {
+        if report.gate == .closed, let end = UnconnectableStandby(instance: instance).end {
             report.state = .standby
-            (report.settled, report.position, report.replayed) = (end, end, end.lsn)
+            (report.finalWALPosition, report.position, report.replayed) = (end, end, end.lsn)
             (report.hasReplayedAll, report.endInFiles) = (true, nil)
         } else {
             report.awaitsLog = replayWatch.look(at: postmaster)?.seemsFinal == true
@@ -444,8 +450,8 @@ final class StatusQuery {
             try checkOnce()
             let control = try controlData()
             (report.systemIdentifier, report.properties) = (control.systemIdentifier, control.properties)
-            report.settled = try control.end(of: instance.dataDirectory)
-            report.position = report.settled ?? control.position
+            report.finalWALPosition = try control.end(of: instance.dataDirectory)
+            report.position = report.finalWALPosition ?? control.position
             report.replayed = report.position?.lsn
             if Files.exists(instance.adoptedMarker) {
                 report.adoptedHistory = try WALDirectory(instance.dataDirectory).forks(after: control)

@@ -10,7 +10,7 @@ public final class StorageProbe: Sendable {
     private static let window = 21
 
     /// The result of the probes so far.
-    public struct Finding: Hashable, Sendable {
+    public struct StorageProbeResult: Hashable, Sendable {
         /// The start time of the latest probe that passed; nil if none has passed.
         public var passedAt: Instant?
         /// The error message of the latest probe; nil if that probe did not fail.
@@ -28,12 +28,12 @@ public final class StorageProbe: Sendable {
     private let instance: PostgresInstance
     /// The thread that runs the probe. The caller sets `want(true)` while a Postgres of this cluster uses the
     /// data directory, and the probe writes its file only during that time.
-    public let thread: ProbeThread<Finding>
+    public let thread: ProbeThread<StorageProbeResult>
     private let page = [UInt8](repeating: 0x6D, count: 4096)
 
     public init(instance: PostgresInstance) throws(SystemError) {
         self.instance = instance
-        thread = try ProbeThread(every: Self.interval, Finding())
+        thread = try ProbeThread(every: Self.interval, StorageProbeResult())
     }
 
     /// Starts the probe's thread. Call this method only once.
@@ -48,7 +48,7 @@ public final class StorageProbe: Sendable {
     static let fileName = "pgsql_tmp.matriarch"
     var file: String { "\(directory)/\(Self.fileName)" }
 
-    private func probe(_ isWanted: Bool, _ before: Finding) -> Finding {
+    private func probe(_ isWanted: Bool, _ before: StorageProbeResult) -> StorageProbeResult {
         var found = before
         found.error = nil
         let began = BootClock.now()

@@ -21,7 +21,7 @@ extension VacuumHorizon {
             from pg_get_replication_slots()
             union all
             select age(transaction), format('the prepared transaction %L', gid),
-                   \(HealthQuestion.preparedRemedy), null
+                   \(HealthQuery.preparedRemedy), null
             from pg_prepared_xact()
             union all
             select greatest(age(backend_xid), age(backend_xmin)), 'the transaction of process ' || pid,
@@ -38,12 +38,12 @@ extension VacuumHorizon {
         else { return nil }
         let holders = rows.compactMap { row in
             row[4].flatMap { Int64($0) }.map {
-                Holder(name: row[5] ?? "", remedy: row[6] ?? "", age: $0, idleSlot: row[7])
+                XminHolder(name: row[5] ?? "", remedy: row[6] ?? "", age: $0, idleSlot: row[7])
             }
         }
         self.init(
-            transactions: Age(numbers[0], freezeAt: numbers[1]),
-            multixacts: Age(numbers[2], freezeAt: numbers[3]),
+            transactions: WraparoundAge(numbers[0], freezeAt: numbers[1]),
+            multixacts: WraparoundAge(numbers[2], freezeAt: numbers[3]),
             holders: holders)
     }
 }

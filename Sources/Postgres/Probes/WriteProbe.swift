@@ -18,7 +18,7 @@ public final class WriteProbe: Sendable {
 
     /// Holds the session between two probes. The class is `@unchecked Sendable` because only the probe's
     /// thread uses it.
-    private final class Kept: @unchecked Sendable {
+    private final class SessionHolder: @unchecked Sendable {
         var session: Connection?
     }
 
@@ -43,7 +43,7 @@ public final class WriteProbe: Sendable {
 
     /// Starts the probe's thread. Call this method only once.
     public func start() throws(SystemError) {
-        let kept = Kept()
+        let kept = SessionHolder()
         try thread.start(name: "pg-write-probe") { [self] isWanted, _ in
             if isWanted { probe(&kept.session) } else { kept.session = nil }
         }
@@ -75,7 +75,7 @@ public final class WriteProbe: Sendable {
         let usable = try instance.session(keptIn: &session, SessionOptions.unlogged, until: due)
         let level = (try? ManagedSettings(instance: instance).commitLevel) ?? "on"
         let statement =
-            SyncCommit.emptyRecord + " from set_config('synchronous_commit', $1, true) as level, "
+            SyncCommitEnforcer.emptyRecord + " from set_config('synchronous_commit', $1, true) as level, "
             + "set_config('client_min_messages', 'warning', true) as messages"
         // The commit is repeated if its wait for the standbys was cancelled, because it then proves nothing
         // about replication. That happens when somebody cancels all commits that are waiting for standbys.

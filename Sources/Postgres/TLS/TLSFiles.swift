@@ -75,7 +75,7 @@ package struct TLSFiles {
     /// A generated PEM file with three parts: a comment with a digest of the inputs from which the agent
     /// generated the file, the certificates and keys that the agent issued, and any additional certificate
     /// authorities. The digest shows whether the file must be generated again.
-    struct Bundle {
+    struct PEMBundle {
         private static let border = "# End of what the agents issue.\n"
 
         let path: String

@@ -25,14 +25,15 @@ package struct TLSPlan {
     /// - Parameter isRunning: Whether Postgres is running. A running Postgres keeps an operator's certificate
     ///   that it has already loaded, even if the files have since become unusable. A start would fail with
     ///   such files, so a stopped Postgres gets the built-in certificate instead.
-    package init(_ stage: TLSStage, _ own: OperatorTLS, _ instance: PostgresInstance, isRunning: Bool) throws
+    package init(_ stage: TLSStage, _ own: OperatorTLSSettings, _ instance: PostgresInstance, isRunning: Bool)
+        throws
     {
         files = TLSFiles(instance)
         state = TLSFiles.State(stage: stage, isOwnCertificate: false, period: TLSFiles.period)
         settings = ["ssl_ca_file": files.trusted]
         if let former = instance.replicationTLS(at: stage) {
             settings.merge(former.settings) { ours, _ in ours }
-            otherAuthorities = try OperatorTLS.text(of: former.authoritiesFile)
+            otherAuthorities = try OperatorTLSSettings.text(of: former.authoritiesFile)
             // If `replication_certificates` is only `offer` here, another member may lack the authority of
             // this certificate. Standbys must then treat it like an operator's certificate, which they cannot
             // verify.
@@ -49,19 +50,21 @@ package struct TLSPlan {
                 "\(error). Until this is fixed, Postgres accepts no client certificate from applications")
             settings["ssl_crl_file"] = ""
         }
-        let replaced = pair == nil ? OperatorTLS.replaceable : ["ssl_ca_file"]
+        let replaced = pair == nil ? OperatorTLSSettings.replaceable : ["ssl_ca_file"]
         alterations = Self.alterations(own, replacing: settings.filter { replaced.contains($0.key) })
         if own.automatic["ssl"] != nil, !own.isOn { alterations.append(("ssl", nil)) }
     }
 
-    private mutating func certificate(of own: OperatorTLS, keepsLoaded: Bool) -> OperatorTLS.Pair? {
+    private mutating func certificate(of own: OperatorTLSSettings, keepsLoaded: Bool) -> OperatorTLSSettings
+        .CertificateAndKeyPaths?
+    {
         guard own.namesCertificate else { return nil }
         do { return try own.pair() } catch {
             let loaded = keepsLoaded ? SettingLine.operatorValues(in: files.settings) : [:]
             if let certificate = loaded["ssl_cert_file"], let key = loaded["ssl_key_file"] {
                 failures.append(
                     "\(error). Until this is fixed, Postgres keeps the certificate that it has loaded")
-                return OperatorTLS.Pair(certificate: certificate, key: key)
+                return OperatorTLSSettings.CertificateAndKeyPaths(certificate: certificate, key: key)
             }
             failures.append("\(error). Until this is fixed, clients see Matriarch's built-in certificate")
             return nil
@@ -71,10 +74,10 @@ package struct TLSPlan {
     /// Returns the changes to postgresql.auto.conf that replace the operator's ALTER SYSTEM values with those
     /// in `wanted`, and restore the operator's values for all other replaceable settings. The changes are
     /// ordered so that the operator's value is not lost if the agent exits between two of them.
-    static func alterations(_ own: OperatorTLS, replacing wanted: [String: String]) -> [(
+    static func alterations(_ own: OperatorTLSSettings, replacing wanted: [String: String]) -> [(
         name: String, value: String?
     )] {
-        OperatorTLS.replaceable.flatMap { name -> [(name: String, value: String?)] in
+        OperatorTLSSettings.replaceable.flatMap { name -> [(name: String, value: String?)] in
             let (memo, requested) = ("matriarch.\(name)", own.altered[name])
             let steps: [(name: String, value: String?)] =
                 if requested != nil, let value = wanted[name] { [(memo, requested), (name, value)] } else {
@@ -91,20 +94,22 @@ package struct TLSPlan {
     /// Whether the files on disk match this plan, as far as that can be checked without the cluster's keys.
     var isInstalled: Bool {
         alterations.isEmpty && (try? Files.readText(files.settings)) == settingsText
-            && TLSFiles.Bundle(files.trusted).ends(with: otherAuthorities) && Files.exists(files.server)
+            && TLSFiles.PEMBundle(files.trusted).ends(with: otherAuthorities) && Files.exists(files.server)
     }
 }
 
 extension PostgresInstance {
     /// Warnings for `matriarch doctor` about the operator's TLS files that Postgres cannot use. Reading this
     /// property blocks on file I/O.
-    public var tlsFindings: [Finding] {
+    public var tlsFindings: [DiagnosticFinding] {
         guard let stage = TLSFiles(self).state?.stage else { return [] }
         let remedy = "repair the TLS file or its setting, then run: select pg_reload_conf()"
         do {
-            return try TLSPlan(stage, OperatorTLS(self), self, isRunning: true).failures.map {
-                Finding(.warning, "certificate", $0, remedy: remedy)
+            return try TLSPlan(stage, OperatorTLSSettings(self), self, isRunning: true).failures.map {
+                DiagnosticFinding(.warning, "certificate", $0, remedy: remedy)
             }
-        } catch { return [Finding(.warning, "certificate", "\(error)", remedy: "restart matriarchd")] }
+        } catch {
+            return [DiagnosticFinding(.warning, "certificate", "\(error)", remedy: "restart matriarchd")]
+        }
     }
 }

@@ -23,7 +23,9 @@ struct TrialHandshake {
 
     /// Prepares the test, or returns nil if `change` does not affect TLS. The `ssl…` settings are tested even
     /// while TLS is off, because bad values would break TLS when it is turned on later.
-    init?(for change: DryStart.Change, at instance: PostgresInstance, in directory: String) throws {
+    init?(
+        for change: StartupDryRun.ProposedSettingsChange, at instance: PostgresInstance, in directory: String
+    ) throws {
         guard change.tls == true || change.names.contains(where: { $0.hasPrefix("ssl") }),
             let address = SocketAddress(host: Self.host, port: 0)
         else { return nil }
@@ -35,8 +37,9 @@ struct TrialHandshake {
         (self.port, self.instance) = (port, instance)
 
         let stage = TLSFiles(instance).state?.stage
-        let kept = OperatorTLS.shared(at: instance).filter { !change.reset.contains($0.key) }
-        let own = OperatorTLS(instance, shared: kept.merging(change.set.map { ($0.name, $0.value) }) { $1 })
+        let kept = OperatorTLSSettings.shared(at: instance).filter { !change.reset.contains($0.key) }
+        let own = OperatorTLSSettings(
+            instance, shared: kept.merging(change.set.map { ($0.name, $0.value) }) { $1 })
         let isOn = change.tls ?? (stage != nil)
         guard instance.replicationTLS(at: stage ?? .off) == nil, isOn || !own.isOn else { return }
         // As in `TLSPlan`, a certificate from the built-in authority is used if the operator's certificate is
@@ -44,7 +47,7 @@ struct TrialHandshake {
         let standIn = directory + "/server.pem"
         let end = TLSFiles.period * TLSFiles.renewal + TLSFiles.lifetime
         try Files.replace(
-            standIn, try ClusterAuthority(key: directory).server(names: [Self.host], until: end))
+            standIn, try ClusterCertificateAuthority(key: directory).server(names: [Self.host], until: end))
         let pair = own.namesCertificate ? try? own.pair() : nil
         lines = [
             SettingLine("ssl", "on"), SettingLine("ssl_cert_file", pair?.certificate ?? standIn),

@@ -41,7 +41,7 @@ extension MachineSize {
 
     /// Returns the PID of the guard, the process that starts Postgres. Returns nil while no guard is running.
     private static func guardProcess(_ instance: PostgresInstance) -> Int32? {
-        Sockets.listener(at: GuardProgram.socketPath(runtimeDirectory: instance.runtimeDirectory))
+        Sockets.listener(at: GuardLaunchCommand.socketPath(runtimeDirectory: instance.runtimeDirectory))
     }
 }
 
@@ -65,15 +65,15 @@ struct CgroupLimits {
             // The root directory is read too. A container may see its own cgroup as the root, and the
             // directories of the listed path then do not exist.
             var directory = fields[1].isEmpty ? root : "\(root)/\(fields[1])"
-            take(directory)
+            applyLimits(directory)
             for name in fields[2].split(separator: "/") {
                 directory += "/\(name)"
-                take(directory)
+                applyLimits(directory)
             }
         }
     }
 
-    private mutating func take(_ directory: String) {
+    private mutating func applyLimits(_ directory: String) {
         func words(_ name: String) -> [Substring] {
             (try? Files.readText("\(directory)/\(name)"))?.split { $0.isWhitespace || $0 == "," } ?? []
         }

@@ -31,7 +31,7 @@ extension PostgresInstance {
         let origins = [TuningFile.name: "tuning", "postgresql.auto.conf": "ALTER SYSTEM"]
         let deadline = Deadline.after(budget)
         let rows = try openSession(until: deadline).query(
-            question, [Tuning.names.joined(separator: ",")], until: deadline)
+            question, [TunedValues.names.joined(separator: ",")], until: deadline)
         return rows.cells.map { row in
             TunedSetting(
                 name: row[0] ?? "", value: row[1] ?? "",

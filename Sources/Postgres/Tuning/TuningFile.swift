@@ -2,7 +2,7 @@ package import Config
 internal import Platform
 internal import Supervision
 
-/// The configuration file that holds the automatically tuned settings (see `Tuning`). `postgresql.conf`
+/// The configuration file that holds the automatically tuned settings (see `TunedValues`). `postgresql.conf`
 /// includes this file in its first line, so that a value from any other source overrides the tuned value.
 package struct TuningFile {
     package static let name = "matriarch_tuning.conf"
@@ -25,14 +25,14 @@ package struct TuningFile {
     }
 
     /// Returns the tuned settings for this machine and `configuration`, or nil if tuning is turned off.
-    func tuning(for configuration: ManagedConfiguration) throws -> Tuning? {
+    func tuning(for configuration: ManagedConfiguration) throws -> TunedValues? {
         guard configuration.isTuned else { return nil }
         func filed(_ path: String) throws -> String? {
             try Files.exists(path) ? SettingLine.all(in: path).values["max_connections"] : nil
         }
         let shared = configuration.settings.first { $0.name == "max_connections" }?.value
         let connections = try filed(instance.data("postgresql.auto.conf")) ?? shared ?? filed(main)
-        return Tuning(
+        return TunedValues(
             machine: try MachineSize(of: instance), connections: connections.flatMap { Int($0) } ?? 100,
             savesSpace: configuration.savesSpace)
     }
@@ -41,7 +41,7 @@ package struct TuningFile {
     /// data directory was never tuned, nothing is written.
     ///
     /// - Returns: Whether any file changed.
-    func write(_ tuning: Tuning?) throws -> Bool {
+    func write(_ tuning: TunedValues?) throws -> Bool {
         let lines = try SettingLine.all(in: main)
         let isIncluded = lines.contains(where: Self.isIncluded)
         guard isIncluded || tuning != nil else { return false }
@@ -60,7 +60,7 @@ package struct TuningFile {
     /// Rewrites the tuning file if it was written for a machine of another size. This method is for a data
     /// directory that no agent manages yet, so it assumes the default of 100 connections.
     func refit(to machine: MachineSize) throws {
-        if try isOutdated() { _ = try write(Tuning(machine: machine, connections: 100)) }
+        if try isOutdated() { _ = try write(TunedValues(machine: machine, connections: 100)) }
     }
 
     /// Whether the file was written for a machine of another size.

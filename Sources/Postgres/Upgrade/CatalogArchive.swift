@@ -45,23 +45,23 @@ struct CatalogArchive {
 
     private static let listName = "links"
     private static let mostListBytes = 1 << 30
-    /// The `Place.name` of the main data directory. The name of every other `Place` is a tablespace's OID.
+    /// The `StorageLocation.name` of the main data directory. The name of every other `StorageLocation` is a tablespace's OID.
     private static let main = "data"
 
     private var instance: PostgresInstance { files.instance }
 
     /// A storage location: the main data directory or one tablespace. `old` and `new` are the directories
     /// that hold its files for the old and the new Postgres version.
-    private struct Place {
+    private struct StorageLocation {
         let name: String
         let old: String
         let new: String
     }
 
-    private func places() throws -> [Place] {
-        try [Place(name: Self.main, old: instance.dataDirectory, new: files.newData)]
+    private func places() throws -> [StorageLocation] {
+        try [StorageLocation(name: Self.main, old: instance.dataDirectory, new: files.newData)]
             + Tablespace.linked(from: instance.dataDirectory).map {
-                Place(name: $0.oid, old: $0.path, new: $0.path)
+                StorageLocation(name: $0.oid, old: $0.path, new: $0.path)
             }
     }
 
@@ -128,7 +128,7 @@ struct CatalogArchive {
         }
     }
 
-    private func archive(_ paths: [String], of place: Place) throws {
+    private func archive(_ paths: [String], of place: StorageLocation) throws {
         let names = files.place.directory + "/names"
         try Files.replace(names, paths.map { $0 + "\n" }.joined())
         try Self.tar(
@@ -158,7 +158,7 @@ struct CatalogArchive {
         let lines = list.utf8.split(separator: UInt8(ascii: "\n"))
         let heading = lines.first.map { String(Substring($0)) } ?? ""
         guard control.state == .shutDownInRecovery, heading == Self.heading(control) else {
-            throw Impossible(
+            throw PermanentFailure(
                 "this standby was not shut down at the same WAL position as the primary "
                     + "(standby: \(Self.heading(control)); primary: \(heading))"
             )
@@ -176,7 +176,7 @@ struct CatalogArchive {
         for line in lines.dropFirst() {
             let words = line.split(separator: UInt8(ascii: " ")).map { String(Substring($0)) }
             guard words.count == 4, let place = places.first(where: { $0.name == words[0] }) else {
-                throw Impossible(
+                throw PermanentFailure(
                     "the primary's list of data files has an entry that is malformed, or that is for a "
                         + "tablespace that this standby lacks. The entry is '\(words.joined(separator: " "))'"
                 )

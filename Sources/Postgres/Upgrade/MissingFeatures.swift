@@ -4,34 +4,34 @@ internal import Supervision
 /// Checks, before a major upgrade, whether the new Postgres version on this member lacks any extension,
 /// library or setting that the current data or configuration uses.
 struct MissingFeatures {
-    let source: UpgradeSource
+    let source: OldClusterProperties
     /// A temporary, empty cluster of the new version. Its server must be running.
     let new: ScratchCluster
     /// A session on the temporary cluster `new`.
     let session: Connection
 
     private var name: String { "PostgreSQL \(session.version.major)" }
-    private var deadline: Deadline { Deadline.after(UpgradeSource.queryTimeout) }
+    private var deadline: Deadline { Deadline.after(OldClusterProperties.queryTimeout) }
 
-    func onThisMember() throws -> [Finding] {
+    func onThisMember() throws -> [DiagnosticFinding] {
         try extensions() + functionLibraries() + settings() + libraries() + legacies
     }
 
     /// The findings for features that are in use but were removed in the new version, such as RADIUS
     /// authentication. With these features configured, the new version would not start or would admit no
     /// client.
-    private var legacies: [Finding] {
+    private var legacies: [DiagnosticFinding] {
         guard session.version.has(.noLegacies) else { return [] }
         return source.legacies.map {
-            Finding(.alarm, "settings", "\(name) lacks \($0.use)", remedy: $0.remedy)
+            DiagnosticFinding(.alarm, "settings", "\(name) lacks \($0.use)", remedy: $0.remedy)
         }
     }
 
-    private func extensions() throws -> [Finding] {
+    private func extensions() throws -> [DiagnosticFinding] {
         let available = try session.query("select name from pg_available_extensions", until: deadline)
         let missing = source.extensions.filter { !available.cells.contains([$0.key]) }
         return missing.sorted { $0.key < $1.key }.map { lacking, databases in
-            Finding(
+            DiagnosticFinding(
                 .alarm, "extensions",
                 "\(name) lacks the extension \(lacking), which is used in "
                     + databases.joined(separator: ", "),
@@ -47,15 +47,16 @@ struct MissingFeatures {
     /// The trial upgrade of the schema (`UpgradeRehearsal`) can miss such a library, because it runs only on
     /// the primary and creates each extension in its default version. TimescaleDB, for example, has a
     /// separate library for each of its versions.
-    private func functionLibraries() throws -> [Finding] {
+    private func functionLibraries() throws -> [DiagnosticFinding] {
         let loader = try Connection.open(new.parameters, until: deadline)
         // Load the libraries with shorter names first, as `pg_upgrade` does, because a library may depend on
         // one with a shorter name.
         let inOrder = source.functionLibraries.sorted { ($0.key.count, $0.key) < ($1.key.count, $1.key) }
         return try inOrder.compactMap { library, databases in
-            let error = try LibraryCheck.firstError(of: [library], loader, within: UpgradeSource.queryTimeout)
+            let error = try LibraryCheck.firstError(
+                of: [library], loader, within: OldClusterProperties.queryTimeout)
             guard let error else { return nil }
-            return Finding(
+            return DiagnosticFinding(
                 .alarm, "libraries",
                 "\(name) can't load a library needed by functions in the "
                     + "\(databases.count == 1 ? "database" : "databases") "
@@ -66,9 +67,9 @@ struct MissingFeatures {
         }
     }
 
-    private func settings() throws -> [Finding] {
+    private func settings() throws -> [DiagnosticFinding] {
         try source.settings.filter { try value(of: $0.name) == nil }.map { setting, place in
-            Finding(
+            DiagnosticFinding(
                 .alarm, "settings", "\(name) has no setting \(setting), but it is set in \(place)",
                 remedy:
                     "remove the setting from that file, or, if it is a cluster-wide setting, run "
@@ -80,7 +81,7 @@ struct MissingFeatures {
     /// Checks that the new version can load the libraries in `session_preload_libraries`,
     /// `local_preload_libraries` and `archive_library`. Postgres starts even if one of them is missing, but
     /// then refuses sessions or archives no WAL.
-    private func libraries() throws -> [Finding] {
+    private func libraries() throws -> [DiagnosticFinding] {
         try source.libraries.compactMap { setting, list, place in
             var parameters = new.parameters
             let loader = setting == "archive_library" ? "session_preload_libraries" : setting
@@ -90,7 +91,7 @@ struct MissingFeatures {
                 return nil
             } catch {
                 guard error.state != nil else { throw error }
-                return Finding(
+                return DiagnosticFinding(
                     .alarm, "libraries",
                     "\(name) can't load the \(setting) set by \(place): \(error.message)",
                     remedy:
@@ -104,7 +105,7 @@ struct MissingFeatures {
     /// Checks that the new version allows enough replication origins for the existing subscriptions. From
     /// PostgreSQL 18 on, the limit is the separate setting `max_active_replication_origins`, which can't be
     /// set before the upgrade.
-    func origins(after old: PostgresVersion) throws -> [Finding] {
+    func origins(after old: PostgresVersion) throws -> [DiagnosticFinding] {
         let (setting, count) = ("max_active_replication_origins", source.subscriptions)
         guard let limit = try value(of: setting).flatMap({ Int($0) }), count > limit else { return [] }
         let text =
@@ -112,23 +113,23 @@ struct MissingFeatures {
             + "subscriptions"
         let raise = "after the upgrade, raise \(setting) with `matriarch config set`, and restart Postgres"
         guard old.has(.upgradeKeepsLogicalReplication) else {
-            return [Finding(.warning, "subscriptions", text, remedy: raise)]
+            return [DiagnosticFinding(.warning, "subscriptions", text, remedy: raise)]
         }
         let remedy =
             "this setting can't be raised before the upgrade, so reduce the subscriptions to \(limit). "
             + "1) For each extra subscription, stop writes on its publisher, let the subscription catch up, "
             + "and drop it. 2) Then, \(raise). 3) Create the dropped subscriptions again with "
             + "copy_data = false. 4) Only then resume the writes"
-        return [Finding(.alarm, "subscriptions", text, remedy: remedy)]
+        return [DiagnosticFinding(.alarm, "subscriptions", text, remedy: remedy)]
     }
 
-    func locks(after old: PostgresVersion) -> [Finding] {
+    func locks(after old: PostgresVersion) -> [DiagnosticFinding] {
         let setting = "max_locks_per_transaction"
         guard session.version.has(.fixedLockTable), !old.has(.fixedLockTable),
             let place = source.settings.last(where: { $0.name == setting })?.place
         else { return [] }
         return [
-            Finding(
+            DiagnosticFinding(
                 .warning, "settings",
                 "\(place) sets \(setting), but in \(name) the same value allows only half as many locks",
                 remedy: "before the upgrade, double \(setting) and restart Postgres")

@@ -2,7 +2,7 @@ internal import Config
 internal import Glibc
 internal import Platform
 
-/// A Postgres data directory that the agent creates in a working directory (`ScratchPlace`) for a major
+/// A Postgres data directory that the agent creates in a working directory (`ScratchDirectory`) for a major
 /// upgrade or for a trial of one. When its server runs, it has no TCP port and no background workers, and
 /// only the agent's user can reach its Unix socket.
 struct ScratchCluster {
@@ -22,7 +22,7 @@ struct ScratchCluster {
 
     /// Creates the working directory and the socket directory of `place`. The data directory itself is
     /// created later, by `initialize`.
-    init(_ name: String, in place: ScratchPlace, programs: String, port: Int, role: String) throws {
+    init(_ name: String, in place: ScratchDirectory, programs: String, port: Int, role: String) throws {
         for directory in [place.directory, place.sockets] { try Files.makeDirectory(directory) }
         var instance = PostgresInstance(
             dataDirectory: "\(place.directory)/\(name)", binDirectory: programs,
@@ -34,22 +34,26 @@ struct ScratchCluster {
 
     /// Creates and initializes an empty cluster for a trial of the upgrade. The cluster is configured to keep
     /// little WAL.
-    init(_ name: String, beside member: PostgresInstance, programs: String, like source: UpgradeSource) throws
+    init(_ name: String, beside member: PostgresInstance, programs: String, like source: OldClusterProperties)
+        throws
     {
         try self.init(
             name, in: UpgradeCheck(member).place, programs: programs, port: member.port,
-            role: source.firstRole)
+            role: source.bootstrapSuperuserName)
         let small = [SettingLine("max_wal_size", "64MB"), SettingLine("min_wal_size", "32MB")]
         try initialize(like: source, settings: source.neededSettings + Self.quietSettings + small)
     }
 
     /// Runs `initdb` with the same superuser, encoding, locale and checksum setting as the cluster that is
     /// being upgraded, and appends `settings` to `postgresql.conf`.
-    func initialize(like source: UpgradeSource, settings: [SettingLine], _ arguments: [String] = []) throws {
+    func initialize(like source: OldClusterProperties, settings: [SettingLine], _ arguments: [String] = [])
+        throws
+    {
         let without = instance.version.has(.checksumsByDefault) ? ["--no-data-checksums"] : []
         try run(
             "initdb",
-            ["-D", instance.dataDirectory, "-U", source.firstRole, "--auth=trust", "--no-sync"] + arguments
+            ["-D", instance.dataDirectory, "-U", source.bootstrapSuperuserName, "--auth=trust", "--no-sync"]
+                + arguments
                 + source.locale + (source.hasChecksums ? ["--data-checksums"] : without))
         _ = try Files.append(instance.data("postgresql.conf"), SettingLine.text(of: settings))
     }
@@ -65,7 +69,7 @@ struct ScratchCluster {
     func running<Result>(_ work: (Connection) throws -> Result) throws -> Result {
         let arguments =
             ["-D", instance.dataDirectory, "-F", "-p", String(instance.port), "-k", instance.socketDirectory]
-        let server = try PrivateServer.start(instance, arguments)
+        let server = try TemporaryPostgresServer.start(instance, arguments)
         let result = Swift.Result { try work(try awaitSession(of: server)) }
         let exit = try server.stop(by: SIGINT, within: Self.startTimeout)
         let value = try result.get()
@@ -177,7 +181,7 @@ extension PostgresInstance {
         _ name: String, _ arguments: [String], options: String? = nil, within limit: Duration?,
         _ cancellation: Cancellation? = nil, onOutput: @escaping (ArraySlice<UInt8>) -> Void = { _ in }
     ) throws -> (isSuccess: Bool, said: String) {
-        var environment = PrivateServer.environment
+        var environment = TemporaryPostgresServer.environment
         environment["PGOPTIONS"] = options
         let child = try ChildProcess.spawn(
             executable: program(name), arguments: arguments, environment: environment,

@@ -5,7 +5,7 @@ public import Supervision
 /// keys appear in the output of `matriarch upgrade --json`.
 public struct UpgradeReport: Codable, Sendable {
     /// The problems that the checks found. A finding with the severity `alarm` prevents the upgrade.
-    public var findings: [Finding]
+    public var findings: [DiagnosticFinding]
     /// The estimated duration of the conversion in seconds, measured in a trial upgrade of the schema. It
     /// covers `pg_upgrade --link`, and packing and unpacking the catalogs. It is nil if no trial was run or
     /// the trial failed.
@@ -16,9 +16,9 @@ public struct UpgradeReport: Codable, Sendable {
         case seconds = "pg_upgrade_seconds"
     }
 
-    public init(findings: [Finding] = []) { self.findings = findings }
+    public init(findings: [DiagnosticFinding] = []) { self.findings = findings }
 
-    public var obstacles: [Finding] { findings.filter { $0.severity == .alarm } }
+    public var obstacles: [DiagnosticFinding] { findings.filter { $0.severity == .alarm } }
 }
 
 /// Checks whether this member could be upgraded to a later PostgreSQL major version. The check runs while
@@ -50,7 +50,7 @@ public struct UpgradeCheck: Sendable {
         (self.instance, self.hasBackups, self.diskLimit) = (instance, hasBackups, diskLimit)
     }
 
-    var place: ScratchPlace { ScratchPlace(.rehearsal, beside: instance) }
+    var place: ScratchDirectory { ScratchDirectory(.rehearsal, beside: instance) }
 
     /// Whether the check's temporary directory exists. Unless a check is running, this means that the agent
     /// exited in the middle of a check.
@@ -65,7 +65,7 @@ public struct UpgradeCheck: Sendable {
         do {
             _ = try instance.find(programs, needing: ["postgres", "pg_basebackup", "pg_controldata"])
         } catch {
-            return UpgradeReport(findings: [Finding(.alarm, "upgrade", "\(error)")])
+            return UpgradeReport(findings: [DiagnosticFinding(.alarm, "upgrade", "\(error)")])
         }
         return UpgradeReport()
     }
@@ -81,11 +81,11 @@ public struct UpgradeCheck: Sendable {
     public func run(to major: Int, programs directory: String?, rehearses: Bool) -> UpgradeReport {
         var report = UpgradeReport()
         do { try examine(major, directory, rehearses: rehearses, &report) } catch {
-            report.findings.append(Finding(.alarm, "upgrade", "\(error)"))
+            report.findings.append(DiagnosticFinding(.alarm, "upgrade", "\(error)"))
         }
         do { try removeLeftovers() } catch {
             report.findings.append(
-                Finding(
+                DiagnosticFinding(
                     .warning, "upgrade", "the upgrade check's temporary files could not be removed: \(error)")
             )
         }
@@ -119,11 +119,11 @@ public struct UpgradeCheck: Sendable {
 
     /// Reads the properties of the running Postgres that matter for the upgrade. It retries for 15 seconds,
     /// because the agent may be restarting a standby to load copies of logical slots or to raise settings.
-    private func readSource(upgradingTo major: Int) throws -> UpgradeSource {
-        try Wait.run(.seconds(15), every: .milliseconds(500)) { _ in
-            try? UpgradeSource(of: instance, upgradingTo: major)
+    private func readSource(upgradingTo major: Int) throws -> OldClusterProperties {
+        try ProgressTimeout.run(.seconds(15), every: .milliseconds(500)) { _ in
+            try? OldClusterProperties(of: instance, upgradingTo: major)
         }
-            ?? UpgradeSource(of: instance, upgradingTo: major)
+            ?? OldClusterProperties(of: instance, upgradingTo: major)
     }
 
     private func newPrograms(of major: Int, in directory: String?) throws -> String {
@@ -147,8 +147,8 @@ public struct UpgradeCheck: Sendable {
         try PgBackRest(tool, stanza: "").checkVersion()
     }
 
-    private func checkRoom(for source: UpgradeSource) throws {
-        let room = DiskRoom(
+    private func checkRoom(for source: OldClusterProperties) throws {
+        let room = DiskSpaceBudget(
             at: Files.directory(of: instance.dataDirectory), beside: instance, limit: diskLimit)
         if let lack = try room.lack(of: 2 * source.catalogBytes + Self.spareBytes, for: "the upgrade check") {
             throw PostgresError.refused(lack, "free some disk space")
@@ -157,9 +157,9 @@ public struct UpgradeCheck: Sendable {
 
     /// Tests WAL archiving by archiving a segment, and returns an alarm if that fails. WAL of the old version
     /// that is still unarchived at the upgrade could never be archived afterwards.
-    private func archiveRefusals(_ source: UpgradeSource) throws -> [Finding] {
-        guard source.archives, let failure = try RestoreMark(on: instance).failure else { return [] }
+    private func archiveRefusals(_ source: OldClusterProperties) throws -> [DiagnosticFinding] {
+        guard source.archives, let failure = try CurrentRestorePoint(on: instance).failure else { return [] }
         let remedy = "fix WAL archiving first: the upgrade would lose the WAL that is not archived yet"
-        return [Finding(.alarm, "archive", failure, remedy: remedy)]
+        return [DiagnosticFinding(.alarm, "archive", failure, remedy: remedy)]
     }
 }

@@ -9,8 +9,8 @@ struct UpgradeFiles {
     /// The contents of the file `stage`, which records how far the upgrade has progressed on this member. The
     /// file is replaced durably before a step that changes the old data begins, so that the agent can recover
     /// after a crash.
-    struct Record {
-        var stage: UpgradeStage
+    struct ProgressRecord {
+        var stage: UpgradeFileState
         /// The system identifier of the old data. It is stored here because pg_upgrade renames the old data's
         /// control file.
         let formerSystem: UInt64
@@ -18,7 +18,7 @@ struct UpgradeFiles {
         let programs: String
     }
 
-    var place: ScratchPlace { ScratchPlace(.upgrade, beside: instance) }
+    var place: ScratchDirectory { ScratchDirectory(.upgrade, beside: instance) }
     var newData: String { place.directory + "/new" }
     /// The directory that holds only the configuration files with which pg_upgrade starts the old server.
     var oldSettings: String { place.directory + "/old" }
@@ -32,10 +32,11 @@ struct UpgradeFiles {
     private var warningsFile: String { place.directory + "/warnings" }
 
     /// Reads the upgrade's progress from the file `stage`; returns nil if that file does not exist.
-    func record() throws -> Record? {
+    func record() throws -> ProgressRecord? {
         guard Files.exists(recordFile) else { return nil }
         let lines = try Files.readText(recordFile).split(separator: "\n").map(String.init)
-        guard lines.count == 6, let major = Int(lines[1]), let step = UpgradeStage.Step(rawValue: lines[2]),
+        guard lines.count == 6, let major = Int(lines[1]),
+            let step = UpgradeFileState.Step(rawValue: lines[2]),
             let former = UInt64(lines[4])
         else {
             throw PostgresError.refused(
@@ -44,11 +45,11 @@ struct UpgradeFiles {
                     + "copy of the upgraded data. If no other member is the primary, leave that "
                     + "directory in place. Otherwise rename it, then run `matriarch reinit`")
         }
-        var stage = UpgradeStage(id: lines[0], major: major, step: step, system: UInt64(lines[3]))
+        var stage = UpgradeFileState(id: lines[0], major: major, step: step, system: UInt64(lines[3]))
         if step == .converted, Files.exists(warningsFile) {
             stage.warnings = try Files.readText(warningsFile).split(separator: "\n").map(String.init)
         }
-        return Record(stage: stage, formerSystem: former, programs: lines[5])
+        return ProgressRecord(stage: stage, formerSystem: former, programs: lines[5])
     }
 
     /// Whether the next shutdown must archive all WAL. This is the case if WAL is being archived and the next
@@ -64,11 +65,11 @@ struct UpgradeFiles {
 
     /// Reads the progress of the upgrade `plan`; returns nil if there is no record, or if the record belongs
     /// to a different upgrade.
-    func record(of plan: UpgradePlan) throws -> Record? {
+    func record(of plan: UpgradeStepPlan) throws -> ProgressRecord? {
         try record().flatMap { $0.stage.id == plan.id ? $0 : nil }
     }
 
-    func advance(_ record: inout Record, to step: UpgradeStage.Step) throws {
+    func advance(_ record: inout ProgressRecord, to step: UpgradeFileState.Step) throws {
         record.stage.step = step
         let stage = record.stage
         let lines = [
@@ -81,7 +82,9 @@ struct UpgradeFiles {
     /// Creates a fresh upgrade directory, and records that the upgrade has begun. It also removes the
     /// previous data directory that was kept after a clone, because the old version's data will be moved to
     /// that path.
-    func begin(_ plan: UpgradePlan, on control: ControlData, needing names: [String]) throws -> Record {
+    func begin(_ plan: UpgradeStepPlan, on control: ControlData, needing names: [String]) throws
+        -> ProgressRecord
+    {
         let programs = try instance.find(plan.programs, needing: names)
         try discard()
         if let name = try otherNames().first {
@@ -89,7 +92,7 @@ struct UpgradeFiles {
                 "the upgrade needs \(place.directory) to be empty, but it already contains \"\(name)\"",
                 "move \(place.directory)/\(name) elsewhere")
         }
-        let previous = PreviousData(instance: instance)
+        let previous = PreviousDataDirectory(instance: instance)
         if DamageRecord.of(instance).isCloneUnchecked {
             try previous.keep(
                 because: "its replacement was not fully checked for damaged pages before the major "
@@ -108,8 +111,8 @@ struct UpgradeFiles {
                 "move \(held) away if no server uses it")
         }
         try Files.makeDirectories(place.directory, mode: 0o700)
-        var record = Record(
-            stage: UpgradeStage(id: plan.id, major: plan.programs.major, step: .begun),
+        var record = ProgressRecord(
+            stage: UpgradeFileState(id: plan.id, major: plan.programs.major, step: .begun),
             formerSystem: control.systemIdentifier, programs: programs)
         try advance(&record, to: .begun)
         return record
@@ -127,7 +130,9 @@ struct UpgradeFiles {
                     + "started on this member and the upgrade is neither finished nor rolled back")
         }
         try place.endProcesses()
-        let (version, previous) = (try? DataDirectory.version(instance), PreviousData(instance: instance))
+        let (version, previous) = (
+            try? DataDirectory.version(instance), PreviousDataDirectory(instance: instance)
+        )
         // If the new data was installed but its version can't be read, assume that the data directory still
         // holds the new version. The new version's tablespace files must then be kept.
         let isUnknown = version == nil && stage.step == .installed && !DataDirectory.isAbsent(instance)

@@ -6,7 +6,7 @@ internal import Supervision
 /// on the schema and not on the amount of data.
 struct UpgradeRehearsal {
     let instance: PostgresInstance
-    let source: UpgradeSource
+    let source: OldClusterProperties
     /// The temporary cluster of the new version that is the target of the test. It must be empty, and its
     /// server must be stopped.
     let new: ScratchCluster
@@ -17,11 +17,12 @@ struct UpgradeRehearsal {
         let began = BootClock.now()
         switch try new.upgrade(from: old.instance.dataDirectory, of: instance) {
         case .failed(let failure):
-            return report.findings.append(Finding(.alarm, "rehearsal", "pg_upgrade fails: \(failure)"))
+            return report.findings.append(
+                DiagnosticFinding(.alarm, "rehearsal", "pg_upgrade fails: \(failure)"))
         case .succeeded(let output):
             let notes = UpgradeNotes(instance, major: new.instance.version.major, isRehearsal: true)
             report.findings += try output.keep(in: notes).map {
-                Finding(
+                DiagnosticFinding(
                     .warning, "pg_upgrade", "pg_upgrade says: \($0)",
                     remedy:
                         "deal with this warning after the upgrade. `matriarch status` then shows what is "
@@ -42,7 +43,7 @@ struct UpgradeRehearsal {
     /// loaded. The dump usually omits that schema, but a user's view may depend on it. `template0` gets the
     /// schema too, because the dump creates its databases from `template0`.
     private func createFunctions(in old: ScratchCluster, by session: Connection) throws {
-        let deadline = Deadline.after(UpgradeSource.queryTimeout)
+        let deadline = Deadline.after(OldClusterProperties.queryTimeout)
         _ = try session.query("alter database template0 allow_connections true", until: deadline)
         for database in ["template0", "template1", "postgres"] {
             _ = try Connection.open(old.parameters, inOneOf: [database], until: deadline)
@@ -54,7 +55,7 @@ struct UpgradeRehearsal {
     /// Copies the schema of all databases into the temporary cluster `old`, and returns a warning if some
     /// statements failed. Tablespaces, subscriptions and role passwords are omitted, so that the copy uses no
     /// real directory, connects to no publisher, and holds no role's password.
-    private func copySchema(to old: ScratchCluster) throws -> [Finding] {
+    private func copySchema(to old: ScratchCluster) throws -> [DiagnosticFinding] {
         let dump = UpgradeCheck(instance).place.directory + "/schema.sql"
         let database = try instance.openSession(until: .after(.seconds(5))).database
         try old.run(
@@ -72,7 +73,7 @@ struct UpgradeRehearsal {
                 "psql", ["-X", "-q", "--output=/dev/null", "--file=\(dump)", loader.asConnectionString])
         }
         let expected = [
-            "role \"\(source.firstRole)\" already exists", "schema \"matriarch\" already exists",
+            "role \"\(source.bootstrapSuperuserName)\" already exists", "schema \"matriarch\" already exists",
             "function \"wait_for_lsn\" already exists with same argument types",
         ]
         let errors = said.split(separator: "\n").compactMap { $0.firstMatch(of: #/: ERROR:  (.*)/#)?.1 }
@@ -82,6 +83,6 @@ struct UpgradeRehearsal {
             "the upgrade was tested on an incomplete copy of the schema: \(errors.count) statements "
             + "failed; the first "
             + "error was: \(first)"
-        return [Finding(.warning, "rehearsal", text)]
+        return [DiagnosticFinding(.warning, "rehearsal", text)]
     }
 }

@@ -14,7 +14,7 @@ struct UpgradeStatistics {
     func gather() throws {
         let isStopped = try !runVacuumdb()
         var failures: [String] = []
-        let deadline = Deadline.after(UpgradeSource.queryTimeout)
+        let deadline = Deadline.after(OldClusterProperties.queryTimeout)
         for database in try instance.databases(try context.openSession(), until: deadline) {
             failures += try analyzeRest(of: database.name, withPlainTables: isStopped)
         }
@@ -66,7 +66,7 @@ struct UpgradeStatistics {
             order by relkind = 'p', 1
             """
         var failures: [String] = []
-        for row in try UpgradeSource.rows(question, by: session) {
+        for row in try OldClusterProperties.rows(question, by: session) {
             let (oid, table) = (row[0], row[1])
             context.tell(.progress("the table \(table) in the database \(database) is being analyzed"))
             // The table is passed by its OID, and the server looks up the name. In a SQL_ASCII database the
@@ -75,11 +75,11 @@ struct UpgradeStatistics {
                 "do $$ begin execute 'analyze \(hasOnly ? "only " : "")' || \(oid)::regclass; "
                 + "end $$"
             do { try session.stream(statement, until: context.cancellation) { _ in } } catch let error
-                as PostgresError where error.state.map({ !Self.mayPass($0) }) == true
+                as PostgresError where error.state.map({ !Self.isTemporaryError($0) }) == true
             {
                 session = try open()
                 // A failure is not reported if the table was dropped after the list of tables was read.
-                if try UpgradeSource.rows(
+                if try OldClusterProperties.rows(
                     "select 1 from pg_class where "
                         + "oid = \(oid)", by: session
                 ).isEmpty {
@@ -96,5 +96,7 @@ struct UpgradeStatistics {
 
     /// Returns whether an error is temporary: a deadlock, a lack of resources or a shutdown. Such an error is
     /// not caused by the table, so it is thrown, and the whole step is retried later.
-    private static func mayPass(_ state: SQLState) -> Bool { ["40", "53", "57"].contains(state.category) }
+    private static func isTemporaryError(_ state: SQLState) -> Bool {
+        ["40", "53", "57"].contains(state.category)
+    }
 }

@@ -7,7 +7,7 @@ internal import Synchronization
 /// first reads the upgrade's progress from disk, because the decision to run the step may be based on an
 /// outdated status report.
 struct UpgradeStep {
-    let plan: UpgradePlan
+    let plan: UpgradeStepPlan
     let context: OperationContext
 
     private var instance: PostgresInstance { context.instance }
@@ -17,7 +17,7 @@ struct UpgradeStep {
         func alone(_ work: () throws -> Void) throws {
             try context.verified.cloneFiles.withLock { _ in try work() }
         }
-        let conversion = Conversion(plan: plan, context: context)
+        let conversion = PrimaryUpgradeSteps(plan: plan, context: context)
         switch plan.step {
         case .prepare: try alone(conversion.prepare)
         case .convert: try alone(conversion.convert)
@@ -48,7 +48,7 @@ struct UpgradeStep {
         // The new control file comes from the primary, but the table files are this member's own. So the
         // properties in the old and the new control file must match.
         if let difference = control.properties.differences(from: converted.properties).first {
-            throw Impossible(difference.text(on: "this member", and: member.name))
+            throw PermanentFailure(difference.text(on: "this member", and: member.name))
         }
         record.stage.system = converted.systemIdentifier
         try Files.removeTree(files.catalogArchive)
@@ -85,10 +85,10 @@ struct UpgradeStep {
         if record.stage.step == .installed { return }
         try context.requireStopped(doing)
         try files.advance(&record, to: .installing)
-        try ClosedStandby(instance: instance).forget()
-        let previous = PreviousData(instance: instance)
-        try previous.finishTaking()
-        if !Files.exists(instance.previousDirectory) { try previous.take() }
+        try UnconnectableStandby(instance: instance).forget()
+        let previous = PreviousDataDirectory(instance: instance)
+        try previous.finishMovingDataAside()
+        if !Files.exists(instance.previousDirectory) { try previous.moveDataAside() }
         try Files.removeDurably(instance.data("global/pg_control.old"))
         try PostgresFiles.move(from: files.newData, to: instance.dataDirectory)
         try instance.changeVersion(to: record.stage.major, programs: record.programs)
@@ -101,7 +101,7 @@ struct UpgradeStep {
     /// Runs `pgbackrest stanza-upgrade`, which registers the new Postgres version in a backup repository. WAL
     /// archiving fails until that is done. Each failing push holds pgBackRest's lock for a moment, so the
     /// command is retried while the lock is held.
-    private func tell(_ rank: RepositoryRank, _ policy: BackupPolicy?) throws {
+    private func upgradeStanza(_ rank: RepositoryOrdinal, _ policy: BackupPolicy?) throws {
         guard let policy else { return }
         let tool = PgBackRest(instance, stanza: policy.repository.stanza, rank: rank)
         let (lockIsHeld, deadline) = (Int32(50), Deadline.after(.seconds(10)))
@@ -124,8 +124,8 @@ struct UpgradeStep {
     /// statistics again.
     private func maintain(analyzes: Bool, _ first: BackupPolicy?, _ second: BackupPolicy?) throws {
         let repository = Result {
-            let other = Result { try tell(.second, second) }
-            try tell(.first, first)
+            let other = Result { try upgradeStanza(.second, second) }
+            try upgradeStanza(.first, first)
             try other.get()
         }
         if analyzes, context.verified.analyzedUpgrade != plan.id {

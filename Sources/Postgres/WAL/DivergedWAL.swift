@@ -20,7 +20,7 @@ struct DivergedWAL {
     /// range is saved only once.
     ///
     /// - Returns: a message that tells the operator where the WAL was saved, or why it was not saved.
-    func save(_ divergence: Divergence, of member: MemberID) throws -> String {
+    func save(_ divergence: WALDivergence, of member: MemberID) throws -> String {
         let names = try segments(of: divergence)
         guard !names.isEmpty else {
             return
@@ -34,7 +34,7 @@ struct DivergedWAL {
                 "the diverged WAL of \(member) contained no data changes, so that WAL was "
                 + "not saved"
         }
-        let kept = Array(names.prefix(Int(Divergence.keptBytes / segmentBytes)))
+        let kept = Array(names.prefix(Int(WALDivergence.keptBytes / segmentBytes)))
         let bytes = UInt64(kept.count) * segmentBytes
         if try Files.freeBytes(at: Files.directory(of: instance.dataDirectory)) < bytes + Self.spareBytes {
             return
@@ -61,7 +61,7 @@ struct DivergedWAL {
 
     /// Whether pg_waldump can read all of the diverged WAL, and finds only checkpoints, pruning and the
     /// agent's test writes in it. An idle primary leaves such WAL if it is shut down after its standbys.
-    private func changesNoData(_ divergence: Divergence, in names: [String]) -> Bool {
+    private func changesNoData(_ divergence: WALDivergence, in names: [String]) -> Bool {
         guard divergence.fork.timeline == divergence.end.timeline, names.count <= 3, let first = names.first,
             let last = names.last
         else { return false }
@@ -90,7 +90,7 @@ struct DivergedWAL {
     }
 
     /// Returns the names of the local segment files that hold the diverged WAL, in WAL order.
-    private func segments(of divergence: Divergence) throws -> [String] {
+    private func segments(of divergence: WALDivergence) throws -> [String] {
         let first = divergence.fork.lsn.bytes / segmentBytes
         let last = (max(divergence.end.lsn.bytes, 1) - 1) / segmentBytes
         let found = try Files.list(instance.data("pg_wal")).compactMap { name in
@@ -103,14 +103,14 @@ struct DivergedWAL {
         }.sorted { ($0.2, $0.1) < ($1.2, $1.1) }.map(\.0)
     }
 
-    private static func name(_ divergence: Divergence) -> String {
+    private static func name(_ divergence: WALDivergence) -> String {
         let from = "\(divergence.fork.lsn)".map { $0 == "/" ? "-" : $0 }
         let to = "\(divergence.end.lsn)".map { $0 == "/" ? "-" : $0 }
         return "timeline-\(divergence.end.timeline)-from-\(String(from))-to-\(String(to))"
     }
 
     private static func note(
-        _ divergence: Divergence, of member: MemberID, in cluster: String, _ kept: [String],
+        _ divergence: WALDivergence, of member: MemberID, in cluster: String, _ kept: [String],
         outOf count: Int, _ bytes: UInt64
     ) -> String {
         let cut = kept.count < count ? "; the rest exceeded the size limit" : ""

@@ -16,7 +16,7 @@ struct RecycledSegments {
 
     /// Unlinks the recycled segments beyond `end`, the end of the WAL of a standby that has stopped receiving
     /// WAL. Their disk blocks are freed later, on another thread.
-    func discard(after end: Position) throws {
+    func discard(after end: WALPosition) throws {
         let names = try Files.list(wal.path).filter { WALNames.timeline(ofSegment: $0) == end.timeline }
         guard names.count > Self.reused, let last = names.max(),
             let size = Files.size(of: "\(wal.path)/\(last)"),

@@ -13,7 +13,7 @@ struct SparseSegments {
     private static let ampleBytes: UInt64 = 256 << 20
 
     private let instance: PostgresInstance
-    /// The value of `Gate.moveCount` when `wal_init_zero` was turned off, or nil if the override is not set.
+    /// The value of `WALReceiverGate.settingsRewriteCount` when `wal_init_zero` was turned off, or nil if the override is not set.
     /// A different count means that an operation has rewritten the settings file since, and so has removed
     /// the override.
     private var turnedOffAt: Int?
@@ -25,7 +25,9 @@ struct SparseSegments {
     static func fit(in wal: WALDirectory) throws -> Bool { try Files.freeBytes(at: wal.path) >= ampleBytes }
 
     mutating func follow(_ report: PostgresReport, expectsSwitchover: Bool) {
-        guard expectsSwitchover || turnedOffAt != nil, let count = Gate.moveCount else { return }
+        guard expectsSwitchover || turnedOffAt != nil, let count = WALReceiverGate.settingsRewriteCount else {
+            return
+        }
         if count != turnedOffAt { turnedOffAt = nil }
         do {
             // The override is not removed when streaming stops, which saves a reload. The next step of the
@@ -34,7 +36,8 @@ struct SparseSegments {
             let isWanted =
                 try expectsSwitchover && (turnedOffAt != nil || report.streaming && Self.fit(in: wal))
             guard isWanted != (turnedOffAt != nil),
-                let isChanged = try Gate(instance: instance).leaveSparse(isWanted, since: count)
+                let isChanged = try WALReceiverGate(instance: instance).setSparseSegments(
+                    isWanted, since: count)
             else { return }
             turnedOffAt = isWanted ? count : nil
             if isChanged { try Postmaster.find(instance)?.signal(SIGHUP) }

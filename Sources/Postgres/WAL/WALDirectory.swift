@@ -165,7 +165,8 @@ package struct WALDirectory {
         }
         // A former primary keeps no newer history file. It must first replay its own WAL to the end, so that
         // the agent detects any WAL that has diverged from the cluster's history.
-        let newest = control.wasRecovering ? newestThatGoesOn(from: control, among: allowed) ?? own : own
+        let newest =
+            control.wasRecovering ? newestFollowableTimeline(from: control, among: allowed) ?? own : own
         let strangers = try removeHistories { timeline in
             timeline > newest
                 || (timeline > own && known?.contains(timeline) == false && history(timeline)?.start != nil)
@@ -181,7 +182,9 @@ package struct WALDirectory {
     /// Returns the newest timeline in `candidates` that the local data can follow. Its history must leave the
     /// local timeline at or after the position in `control`, and must pass `holdsParent` at every timeline
     /// switch.
-    private func newestThatGoesOn(from control: ControlData, among candidates: [Timeline]) -> Timeline? {
+    private func newestFollowableTimeline(from control: ControlData, among candidates: [Timeline])
+        -> Timeline?
+    {
         // The results are cached, because the candidates share timeline switches, and checking one switch may
         // read two whole segments.
         var verdicts: [TimelineFork: Bool] = [:]

@@ -13,7 +13,7 @@ struct WALFetcher {
     let systemIdentifier: UInt64
     let segmentBytes: UInt64
     var cancellation = Cancellation()
-    var renewal = LoginRenewal()
+    var renewal = RenewableCredentials()
     /// The open session to each member. Sessions are reused, because a login with TLS and SCRAM takes longer
     /// than fetching a segment.
     private let sessions = Sessions()
@@ -31,7 +31,7 @@ struct WALFetcher {
     /// supplies all segments or at least the first `least`.
     ///
     /// - Parameter members: the members to try instead of `sources`, or nil to use `sources`.
-    /// - Throws: `Impossible` if no source has enough segments. If the first of `sources` was unreachable,
+    /// - Throws: `PermanentFailure` if no source has enough segments. If the first of `sources` was unreachable,
     ///   its connection error is thrown instead, so that the caller can retry.
     func fetch(_ names: [String], atLeast least: Int = 1, from members: [Upstream]? = nil) throws {
         var reasons: [String] = []
@@ -57,7 +57,7 @@ struct WALFetcher {
         }
         if let outage { throw outage }
         let why = reasons.joined(separator: "; ")
-        throw Impossible(
+        throw PermanentFailure(
             repositories.isEmpty ? "no member could supply WAL segment \(names[0]) (\(why))" : why)
     }
 

@@ -52,7 +52,7 @@ struct WALStorage {
                 "set wal_directory to a directory, or mount the WAL disk")
         }
         guard access(nearest, R_OK | W_OK | X_OK) == 0 else {
-            let user = OwnUser.name
+            let user = CurrentUser.name
             throw refusal(
                 "can't be used, because the user \(user) must be able to write in \(nearest)",
                 "mount the WAL disk, then run: install -d -o \(user) -m 700 \(path)")

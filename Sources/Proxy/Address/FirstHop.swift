@@ -1,7 +1,7 @@
 internal import Platform
 
 /// The path that a session's connection takes from this proxy to its server.
-enum Leg: Equatable {
+enum ServerConnectionPath: Equatable {
     /// The proxy connects to the server from this machine's own address.
     case direct
     /// The proxy connects to the local Postgres from an *alias*, a loopback address that stands for the
@@ -14,8 +14,8 @@ enum Leg: Equatable {
 
 /// The state of the handshake in which this proxy passes a client to the proxy on the server's machine. It
 /// exists until that proxy has accepted the client.
-struct Introduction {
-    let header: HopHeader
+struct ForwardingHandshake {
+    let header: ForwardedClientHeader
     var challenge: [UInt8] = []
     /// The number of the client's bytes that were sent together with the header; nil until the header is
     /// sent.
@@ -40,10 +40,10 @@ extension Session {
         }
         guard let peer else { return end() }
         if isReplicationRole { return refuse(.replication) }
-        let header = HopHeader(
+        let header = ForwardedClientHeader(
             client: peer, node: settings.node, member: member, epoch: route.target.epoch,
             purpose: worker.purpose)
-        (leg, introduction) = (.hop, Introduction(header: header))
+        (leg, introduction) = (.hop, ForwardingHandshake(header: header))
         connect(to: proxy)
     }
 
@@ -54,7 +54,7 @@ extension Session {
 
     /// Drops the connection to the server and connects again. That is needed, for example, when the route has
     /// changed while the connection was being made, which can take seconds if a packet is lost.
-    func connectAnew() {
+    func reconnectToServer() {
         closeServer()
         stage = .waiting
         tryConnect(asProbe: true)
@@ -81,7 +81,9 @@ extension Session {
     /// Starts the handshake with the proxy on the server's machine, once the TCP connection is established.
     /// The connect timeout keeps running until that proxy accepts or declines the client.
     func askForHop() {
-        guard send(HopRequest.bytes(for: worker.purpose)) else { return hopFailed("closed the connection") }
+        guard send(ForwardingRequest.bytes(for: worker.purpose)) else {
+            return hopFailed("closed the connection")
+        }
         stage = .introducing
         wantServer(.read)
     }
@@ -90,16 +92,17 @@ extension Session {
         guard let server, let introduction else { return }
         // Read only the bytes of the handshake. Anything after the other proxy's one-byte decision comes from
         // Postgres, and must stay in the socket.
-        let count = introduction.sent == nil ? 1 + HopRequest.nonceLength - introduction.challenge.count : 1
+        let count =
+            introduction.sent == nil ? 1 + ForwardingRequest.nonceLength - introduction.challenge.count : 1
         let room = UnsafeMutableRawBufferPointer(rebasing: worker.buffer[..<count])
         switch try? Sockets.read(server.fd, into: room) {
         case .wouldBlock: return
         case .closed, nil: hopFailed("closed the connection")
         case .bytes(let count):
-            guard let sent = introduction.sent else { return takeChallenge(Array(room[..<count])) }
-            guard room[0] == HopRequest.accepted else {
+            guard let sent = introduction.sent else { return handleChallenge(Array(room[..<count])) }
+            guard room[0] == ForwardingRequest.accepted else {
                 let reason = String(decoding: Sockets.take(from: server.fd) ?? [], as: UTF8.self)
-                return hopFailed("refused the connection: \(Message.shortened(reason))")
+                return hopFailed("refused the connection: \(ProxyControlMessage.shortened(reason))")
             }
             self.introduction = nil
             worker.connectSucceeded()
@@ -107,20 +110,20 @@ extension Session {
         }
     }
 
-    private func takeChallenge(_ bytes: [UInt8]) {
+    private func handleChallenge(_ bytes: [UInt8]) {
         introduction?.challenge += bytes
-        guard let introduction, introduction.challenge.first == HopRequest.challenge else {
+        guard let introduction, introduction.challenge.first == ForwardingRequest.challenge else {
             return hopFailed(
                 "did not answer as a proxy that accepts forwarded clients. Possible cause: "
                     + "another program listens on that port")
         }
         let nonce = Array(introduction.challenge.dropFirst())
-        guard nonce.count == HopRequest.nonceLength else { return }
+        guard nonce.count == ForwardingRequest.nonceLength else { return }
         guard let header = introduction.header.bytes(nonce: nonce, keys: worker.hopSettings?.keys ?? [])
         else {
             return connectFailed(
                 "this proxy can't authenticate to the proxy of \(introduction.header.member), because "
-                    + "the local library \(MessageCode.library) failed to sign the request")
+                    + "the local library \(HMACSHA256.library) failed to sign the request")
         }
         // Send only the client's first packet. That packet alone changes nothing on a server, so it can still
         // be resent to another server later.

@@ -2,7 +2,7 @@ internal import Platform
 internal import Synchronization
 
 /// Describes a client that another proxy has forwarded to this proxy.
-struct Arrival: Equatable, Sendable {
+struct ForwardedClientOrigin: Equatable, Sendable {
     /// The name of the node to whose proxy the client connected.
     let node: String
     /// The epoch (election term) of the primary that the forwarding proxy expects; 0 for a standby.
@@ -20,16 +20,17 @@ extension Session {
     func challenge(for purpose: ProxyPurpose) {
         guard worker.entrance == .port(purpose) else { return move(to: .port(purpose)) }
         closeServer()
-        let nonce = (0..<HopRequest.nonceLength / 8).flatMap { _ in
+        let nonce = (0..<ForwardingRequest.nonceLength / 8).flatMap { _ in
             withUnsafeBytes(of: UInt64.random(in: 0...UInt64.max)) { Array($0) }
         }
-        guard (try? Sockets.write(client.fd, [HopRequest.challenge] + nonce)) == .bytes(1 + nonce.count)
+        guard
+            (try? Sockets.write(client.fd, [ForwardingRequest.challenge] + nonce)) == .bytes(1 + nonce.count)
         else {
             return end()
         }
-        received.removeFirst(HopRequest.length)
+        received.removeFirst(ForwardingRequest.length)
         stage = .challenged(nonce: nonce)
-        setTimer(.after(Limit.connect)) { session in
+        setTimer(.after(ProxyLimits.connect)) { session in
             session.worker.count(.silent)
             session.end()
         }
@@ -38,7 +39,7 @@ extension Session {
 
     /// Transfers the session to a worker of another port. Proxies forward all clients to the same port, but a
     /// session must be handled by a worker for its own purpose (writes or reads).
-    private func move(to entrance: Entrance) {
+    private func move(to entrance: ClientListener) {
         let (record, cancelHandler) = (pack(), worker.cancelHandler)
         worker.counters.sessions.add(1, ordering: .relaxed)
         worker.forget(self)
@@ -54,7 +55,7 @@ extension Session {
                 "that proxy has not yet received from its agent the key that proxies use to "
                     + "authenticate each other")
         }
-        switch HopHeader.parse(received, nonce: nonce, keys: settings.keys) {
+        switch ForwardedClientHeader.parse(received, nonce: nonce, keys: settings.keys) {
         case .incomplete: worker.noteUnfinished(self)
         case .invalid(let why): refuseHeader(why)
         case .header(let header, _) where header.member != settings.node:
@@ -63,7 +64,7 @@ extension Session {
             refuseHeader("the connection is meant for another proxy port")
         case .header(let header, let length):
             received.removeFirst(length)
-            (peer, arrival) = (header.client, Arrival(node: header.node, epoch: header.epoch))
+            (peer, arrival) = (header.client, ForwardedClientOrigin(node: header.node, epoch: header.epoch))
             stage = .startup
             wantClient(.read)
             examine()
@@ -75,7 +76,7 @@ extension Session {
         decline(why)
     }
 
-    func connectArrived(_ arrival: Arrival) {
+    func connectArrived(_ arrival: ForwardedClientOrigin) {
         guard let local = worker.hopSettings?.server else {
             return decline("that proxy knows of no Postgres on its own node")
         }
@@ -107,7 +108,7 @@ extension Session {
         guard arrival?.owesVerdict == true else { return }
         arrival?.owesVerdict = false
         // A failed write is ignored. The broken connection is noticed at the next read or write.
-        _ = try? Sockets.write(client.fd, [HopRequest.accepted])
+        _ = try? Sockets.write(client.fd, [ForwardingRequest.accepted])
     }
 
     /// Sends the forwarding proxy the reason why the client is declined, and ends the session. If the client
@@ -115,7 +116,7 @@ extension Session {
     func decline(_ reason: String) {
         if arrival?.owesVerdict != false {
             // A failed write is ignored. The forwarding proxy still sees the connection close.
-            _ = try? Sockets.write(client.fd, [HopRequest.declined] + reason.utf8)
+            _ = try? Sockets.write(client.fd, [ForwardingRequest.declined] + reason.utf8)
         }
         end()
     }

@@ -11,10 +11,10 @@ internal import Platform
 /// their calls to that loop.
 final class CancelHandler: @unchecked Sendable {
     /// A client's cancel request, while the proxy is looking for the session to be cancelled.
-    struct Cancel: Sendable {
+    struct PendingCancel: Sendable {
         /// The ID of the session on which the cancel request arrived, and the worker that owns that session.
         let session: UInt64
-        let worker: Worker
+        let worker: RelayWorker
         let request: CancelRequest
         /// The cancel key: the backend's process ID, followed by its secret.
         let key: [UInt8]
@@ -22,11 +22,11 @@ final class CancelHandler: @unchecked Sendable {
         /// by its cancel key.
         let connection: ServerConnection?
         let primary: ProxyTarget
-        let giveUpAt = BootClock.now() + Limit.cancel
+        let giveUpAt = BootClock.now() + ProxyLimits.cancel
     }
 
     /// The destination to which a cancel request is forwarded.
-    enum Verdict: Sendable {
+    enum CancelDestination: Sendable {
         /// The request goes to Postgres. The value is the server connection of the session to be cancelled.
         case server(ServerConnection)
         /// The request goes to the proxy on the machine with this address, because the session to be
@@ -38,10 +38,10 @@ final class CancelHandler: @unchecked Sendable {
     let loop: EventLoop
     /// The next four properties are thread-safe, so workers use them directly.
     let keys = CancelKeys()
-    let unread = UnreadConnections()
+    let unread = UnreadTLSConnectionCounter()
     let certificates = SeenCertificates()
     let slots = ConnectionSlots()
-    var workers: [Worker] = []
+    var workers: [RelayWorker] = []
     weak var control: ControlSocket?
     private var warning = ThrottledWarning()
     private var encryptedWarning = ThrottledWarning()
@@ -64,7 +64,7 @@ final class CancelHandler: @unchecked Sendable {
 
     // MARK: From workers
 
-    func take(_ cancel: Cancel) {
+    func handle(_ cancel: PendingCancel) {
         loop.post { [self] in
             guard let connection = cancel.connection else { return findClient(cancel) }
             beginCancelHold(connection, cancel, workers[...])
@@ -74,7 +74,7 @@ final class CancelHandler: @unchecked Sendable {
     /// Asks the agent whether commits are stalled waiting for standbys, and passes the answer to the session.
     /// No answer counts as "not stalled", so that logins work without the agents. The lengths of the TLS
     /// records then decide alone whether a packet may be a cancel request.
-    func askWhetherStalled(_ epoch: UInt64, for session: UInt64, of worker: Worker) {
+    func askWhetherStalled(_ epoch: UInt64, for session: UInt64, of worker: RelayWorker) {
         loop.post { [self] in
             control?.ask(ProxyQuestion(epoch: epoch, .stalled)) { answer in
                 worker.tell(session, isStalled: answer == .stalled(true))
@@ -98,14 +98,14 @@ final class CancelHandler: @unchecked Sendable {
         }
     }
 
-    func askWhetherReplicated(of epoch: UInt64, for worker: Worker) {
+    func askWhetherReplicated(of epoch: UInt64, for worker: RelayWorker) {
         loop.post { [self] in
             let question = ProxyQuestion(epoch: epoch, .copies)
             guard let control else { return }
             control.ask(question) { [self] answer in
                 if answer == .copied { replicatedAt = BootClock.now() }
                 if answer == .copied { return worker.replicated(true) }
-                loop.after(Limit.retry) { worker.replicated(false) }
+                loop.after(ProxyLimits.retry) { worker.replicated(false) }
             }
         }
     }
@@ -119,7 +119,7 @@ final class CancelHandler: @unchecked Sendable {
     ) {
         control?.ask(question) { [self] answer in
             if answer != nil || deadline.isPast { return answered(answer) }
-            loop.after(Limit.retry) { [self] in ask(question, until: deadline, answered) }
+            loop.after(ProxyLimits.retry) { [self] in ask(question, until: deadline, answered) }
         }
     }
 
@@ -136,7 +136,7 @@ final class CancelHandler: @unchecked Sendable {
 
     // MARK: Routing a cancel request that the proxy can read
 
-    private func findClient(_ cancel: Cancel) {
+    private func findClient(_ cancel: PendingCancel) {
         let question = ProxyQuestion(epoch: cancel.primary.epoch, .client(process: cancel.request.process))
         ask(question, until: cancel.giveUpAt) { [self] answer in
             switch answer {
@@ -154,13 +154,14 @@ final class CancelHandler: @unchecked Sendable {
 
     /// Asks the workers in `left`, one after the other, to start holding back the replies of the session with
     /// this server connection. Then it reports the cancel request's destination to the session that sent it.
-    private func beginCancelHold(_ connection: ServerConnection, _ cancel: Cancel, _ left: ArraySlice<Worker>)
-    {
+    private func beginCancelHold(
+        _ connection: ServerConnection, _ cancel: PendingCancel, _ left: ArraySlice<RelayWorker>
+    ) {
         guard let worker = left.first else {
             // No worker has the session. The request is forwarded to another proxy at most once, because the
             // proxy at the client address that Postgres sees must have the session itself.
             let isOwn = cancel.request.isPassedOn || cancel.connection != nil
-            let verdict = isOwn ? Verdict.nowhere : .proxy(of: connection.client)
+            let verdict = isOwn ? CancelDestination.nowhere : .proxy(of: connection.client)
             return cancel.worker.decide(cancel.session, verdict)
         }
         worker.beginCancelHold(connection, for: cancel) { [self] verdict in
@@ -172,14 +173,14 @@ final class CancelHandler: @unchecked Sendable {
     }
 }
 
-extension Worker {
+extension RelayWorker {
     /// Asks the agent a question, with retries for up to `time`, and calls `answered` on this worker's
     /// thread. `answered` gets nil if no answer came in time.
     func ask(
-        _ question: ProxyQuestion, within time: Duration = Limit.cancel,
+        _ question: ProxyQuestion, within time: Duration = ProxyLimits.cancel,
         _ answered: @escaping (ProxyAnswer?) -> Void
     ) {
-        let callback = Callback(answered: answered)
+        let callback = AnswerCallback(answered: answered)
         cancelHandler.loop.post { [self] in
             cancelHandler.ask(question, until: .after(time)) { [self] answer in
                 loop.post { callback.answered(answer) }
@@ -189,7 +190,7 @@ extension Worker {
 
     /// Carries a closure through the main event loop. `@unchecked Sendable` is safe because the closure is
     /// created and called only on the worker's thread.
-    private struct Callback: @unchecked Sendable {
+    private struct AnswerCallback: @unchecked Sendable {
         let answered: (ProxyAnswer?) -> Void
     }
 }

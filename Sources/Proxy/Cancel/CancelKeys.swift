@@ -8,18 +8,18 @@ internal import Synchronization
 ///
 /// A key is the body of a BackendKeyData message. The current key is empty while the session has no server.
 final class CancelKeys: Sendable {
-    private struct Entry {
+    private struct SessionKeyEntry {
         let current: [UInt8]
-        let worker: Worker
+        let worker: RelayWorker
         let session: UInt64
         let isKept: Bool
     }
 
-    private let keys = Mutex<[[UInt8]: Entry]>([:])
+    private let keys = Mutex<[[UInt8]: SessionKeyEntry]>([:])
 
-    func note(_ followed: FollowedSession, as current: [UInt8]) {
+    func note(_ followed: ProtocolAwareSession, as current: [UInt8]) {
         let (given, worker) = (followed.flow.cancelKey, followed.worker)
-        let entry = Entry(
+        let entry = SessionKeyEntry(
             current: current, worker: worker, session: followed.session.id, isKept: followed is KeptSession)
         // Keys are recorded only for the write port. A cancel request on the read port is simply sent to
         // every server that it could be for.
@@ -45,7 +45,7 @@ final class CancelKeys: Sendable {
         asker.stage = .cancelling
         entry.worker.loop.post { [self, id = asker.id, worker = asker.worker] in
             let meant = entry.worker.sessions[entry.session]
-            let isForServer = meant?.followed?.takeCancel() ?? true
+            let isForServer = meant?.followed?.handleCancel() ?? true
             let key = isForServer ? current(given) ?? entry.current : []
             let connection = meant?.connection
             worker.loop.post {
@@ -88,7 +88,7 @@ extension Session {
         setTimer(nil)
         var left = peers.count
         for peer in peers {
-            worker.lookUp(givenKey, at: peer, within: Limit.answer) { [id, worker] key in
+            worker.lookUp(givenKey, at: peer, within: ProxyLimits.answer) { [id, worker] key in
                 guard left > 0 else { return }
                 left = key == nil ? left - 1 : 0
                 if left == 0, let session = worker.sessions[id] { goOn(session, key) }
@@ -107,7 +107,7 @@ extension Session {
     }
 }
 
-extension Worker {
+extension RelayWorker {
     /// Asks the proxy at `peer` for the current cancel key of the session whose client was given `key`.
     ///
     /// - Parameter done: called once, and never before this method returns. It gets nil if that proxy has no

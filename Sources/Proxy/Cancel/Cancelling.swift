@@ -30,8 +30,8 @@ extension Session {
         // Unix socket of its local proxy, which protects the session at that point.
         if let pooler = pooler(beside: next) { return connect(to: pooler) }
         stage = .cancelling
-        worker.cancelHandler.take(
-            CancelHandler.Cancel(
+        worker.cancelHandler.handle(
+            CancelHandler.PendingCancel(
                 session: id, worker: worker, request: request, key: givenKey, connection: cancelDestination,
                 primary: next))
     }
@@ -43,7 +43,7 @@ extension Session {
         cancelled = nil
     }
 
-    func decide(_ verdict: CancelHandler.Verdict) {
+    func decide(_ verdict: CancelHandler.CancelDestination) {
         guard let target else { return }
         switch verdict {
         case .nowhere: end()
@@ -74,7 +74,7 @@ extension Session {
             !toServer.isBlocked
         else { return signalLost() }
         stage = .signalling
-        let limit = target.isStandby ? Limit.connect : Limit.startup
+        let limit = target.isStandby ? ProxyLimits.connect : ProxyLimits.startup
         setTimer(.after(limit)) { $0.signalLost() }
         wantServer(.read)
     }

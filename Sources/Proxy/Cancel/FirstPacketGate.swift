@@ -12,13 +12,13 @@ struct FirstPacketGate {
         /// the decision. This proxy only watches whether the client logs in.
         case watching
         /// The packet waits until all proxies are holding back the primary's replies.
-        case preparing(EncryptedCancel)
+        case preparing(EncryptedCancelDelivery)
         /// The server has the packet. The proxies hold back replies until they learn whether it was a login
         /// or a cancel request.
-        case delivered(EncryptedCancel)
+        case delivered(EncryptedCancelDelivery)
     }
 
-    var tls = TLSOpening()
+    var tls = TLSFirstPacketClassifier()
     var step = Step.following
     var isAsking = false
     /// The agent's latest answer to whether commits are stalled waiting for standbys, and the time until
@@ -36,7 +36,7 @@ extension Session {
     /// Examines the bytes that were just read from the client, and sets `toServer.isHeld` if they must not be
     /// forwarded yet.
     func gateClientBytes() {
-        gate?.tls.takeFromClient(toServer.pending)
+        gate?.tls.handleClientBytes(toServer.pending)
         decideAtGate()
     }
 
@@ -50,7 +50,8 @@ extension Session {
         let finding = gate.tls.finding
         let isKnown = !gate.knownUntil.isPast
         if finding >= .possibleCancel || finding == .likelyLogin && isKnown && gate.isStalled {
-            let cancel = EncryptedCancel(session: id, worker: worker, primary: primary, finding: finding)
+            let cancel = EncryptedCancelDelivery(
+                session: id, worker: worker, primary: primary, finding: finding)
             self.gate?.step = .preparing(cancel)
             toServer.isHeld = true
             return cancel.begin(peers: worker.peerProxies)
@@ -71,12 +72,12 @@ extension Session {
         // The rule is less strict for a local server. If that server is promoted, this node's agent names it
         // as the primary before any client of the write port can reach it.
         let isLocal = leg == .alias || seenAs?.host == serverAddress?.host
-        let harmless: TLSOpening.Finding = isLocal ? .possibleCancel : .likelyLogin
+        let harmless: TLSFirstPacketClassifier.PacketClassification = isLocal ? .possibleCancel : .likelyLogin
         if isKnownStandby || gate.tls.finding <= harmless { return }
         toServer.isHeld = true
-        let giveUpAt = gate.giveUpAt ?? BootClock.now() + Limit.cancel
+        let giveUpAt = gate.giveUpAt ?? BootClock.now() + ProxyLimits.cancel
         self.gate?.giveUpAt = giveUpAt
-        afterDelay(Limit.retry) { BootClock.now() < giveUpAt ? $0.decideAgain() : $0.end() }
+        afterDelay(ProxyLimits.retry) { BootClock.now() < giveUpAt ? $0.decideAgain() : $0.end() }
     }
 
     private func decideAgain() {
@@ -88,7 +89,7 @@ extension Session {
     func learnWhetherStalled(_ isStalled: Bool) {
         gate?.isAsking = false
         gate?.isStalled = isStalled
-        gate?.knownUntil = BootClock.now() + Limit.stallAnswer
+        gate?.knownUntil = BootClock.now() + ProxyLimits.stallAnswer
         decideAgain()
     }
 
@@ -100,7 +101,7 @@ extension Session {
         guard case .preparing(let cancel) = gate?.step else { return }
         if isWatched {
             gate?.step = .delivered(cancel)
-            afterDelay(Limit.cancel) {
+            afterDelay(ProxyLimits.cancel) {
                 $0.gate?.tls.isAnswered == true ? $0.reportFirstPacket(.signalled) : $0.end()
             }
         } else {
@@ -116,7 +117,7 @@ extension Session {
     /// login or a cancel request.
     func gateServerBytes() {
         let wasAnswered = gate?.tls.isAnswered
-        gate?.tls.takeFromServer(toClient.pending)
+        gate?.tls.handleServerBytes(toClient.pending)
         guard let gate else { return }
         switch gate.step {
         case .following, .watching: if gate.tls.isAnswered, !toServer.isHeld { self.gate = nil }
@@ -127,7 +128,7 @@ extension Session {
             // One reply is ambiguous: it can be a login without a password, or the padded TLS alert after a
             // cancel request. Assume a cancel unless a second reply follows soon.
             if wasAnswered != gate.tls.isAnswered {
-                afterDelay(Limit.secondAnswer) { $0.reportFirstPacket(.signalled) }
+                afterDelay(ProxyLimits.secondAnswer) { $0.reportFirstPacket(.signalled) }
             }
         }
     }

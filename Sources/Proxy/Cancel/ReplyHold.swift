@@ -45,8 +45,9 @@ final class ReplyHold {
             return cancelHandler.waitingForSessions.append { self.begin(done) }
         }
         let (workers, id, primary) = (cancelHandler.workers, id, primary)
-        FanIn<Void>.run(workers.count, on: cancelHandler.loop, { workers[$0].beginHold(id, at: primary, $1) })
-        { _ in
+        WorkerAnswerCollector<Void>.run(
+            workers.count, on: cancelHandler.loop, { workers[$0].beginHold(id, at: primary, $1) }
+        ) { _ in
             done()
         }
     }
@@ -55,7 +56,7 @@ final class ReplyHold {
         if outcome == .login { return release(touchedPorts: []) }
         if outcome == .unknown { return release(touchedPorts: nil, isCertain: false) }
         let question = ProxyQuestion(epoch: primary.epoch, .touched(since: laterMark ?? mark))
-        cancelHandler.ask(question, until: .after(Limit.cancel)) { [self] answer in
+        cancelHandler.ask(question, until: .after(ProxyLimits.cancel)) { [self] answer in
             guard case .touched(let ports) = answer else { return release(touchedPorts: nil) }
             release(touchedPorts: ports)
         }
@@ -73,7 +74,7 @@ final class ReplyHold {
     }
 }
 
-extension Worker {
+extension RelayWorker {
     fileprivate func beginHold(
         _ id: UInt64, at primary: ProxyTarget, _ done: @escaping @Sendable (()) -> Void
     ) {
@@ -82,7 +83,7 @@ extension Worker {
                 session.holds[id] = primary.epoch
                 // A reply that is already held waits for this hold too. If it were released now, the client
                 // would send a new statement, and the session would count as affected by the cancel.
-                if let reply = session.heldReply, reply.readAt.elapsed < Limit.furtherHolds {
+                if let reply = session.heldReply, reply.readAt.elapsed < ProxyLimits.furtherHolds {
                     session.heldReply?.holds.insert(id)
                 }
             }

@@ -4,33 +4,33 @@ internal import Platform
 /// Carries out the commands that arrive on the proxy's control socket.
 protocol ControlSocketDelegate: AnyObject {
     /// Applies a new directive, which says where to route the clients of the write port or the read port.
-    func take(_ directive: ProxyDirective, for purpose: ProxyPurpose)
-    func take(_ settings: HopSettings?)
+    func handle(_ directive: ProxyDirective, for purpose: ProxyPurpose)
+    func handle(_ settings: ProxyForwardingSettings?)
     /// Reports that an agent has taken control of the proxy (true), or that the controlling agent has
     /// disconnected (false).
-    func take(hasAgent: Bool)
+    func handle(hasAgent: Bool)
     func state(of directive: ProxyDirective) -> ProxyState
     func listClients(_ done: @escaping ([ProxiedClient]) -> Void)
-    func take(_ order: SessionOrder, _ done: @escaping (SessionTally) -> Void)
+    func handle(_ order: ProxySessionCommand, _ done: @escaping (SessionTally) -> Void)
 }
 
 /// The Unix socket on which the agent sends *directives*, which tell the proxy where to route clients. Each
 /// packet is one line of text. Only root and the proxy's own user may connect.
 ///
 /// Only the most recently started agent may send directives. Any other peer may only ask for the proxy's
-/// state and its list of clients, and send a `SessionOrder` for the sessions with the current primary.
+/// state and its list of clients, and send a `ProxySessionCommand` for the sessions with the current primary.
 final class ControlSocket {
     private let listener: Int32
     private let path: String
     private let loop: EventLoop
     private unowned let delegate: any ControlSocketDelegate
-    private var book = DirectiveBook()
-    private var hopSettings: HopSettings?
+    private var book = DirectiveTracker()
+    private var hopSettings: ProxyForwardingSettings?
     private var connections: Set<Int32> = []
     /// For each control connection, the snapshot of the client list that the connection is reading page by
     /// page.
     private var listings: [Int32: [ProxiedClient]] = [:]
-    /// For each control connection, the number of its latest `SessionOrder`. Only that order is answered.
+    /// For each control connection, the number of its latest `ProxySessionCommand`. Only that order is answered.
     private var orders: [Int32: UInt64] = [:]
     /// The connection of the agent that controls the proxy; nil if no agent is connected.
     private var agent: Int32?
@@ -63,7 +63,7 @@ final class ControlSocket {
             if let agent = upgradeState?.agent {
                 try admit(agent)
                 self.agent = agent
-                delegate.take(hasAgent: true)
+                delegate.handle(hasAgent: true)
             }
         }
     }
@@ -82,11 +82,11 @@ final class ControlSocket {
     /// Sends a question to the controlling agent. `answered` gets nil if no agent is connected, too many
     /// questions are pending, or the agent does not answer in time.
     func ask(_ question: ProxyQuestion, _ answered: @escaping (ProxyAnswer?) -> Void) {
-        guard let agent, questions.count < Limit.questions else { return answered(nil) }
+        guard let agent, questions.count < ProxyLimits.questions else { return answered(nil) }
         lastQuestion += 1
         let id = lastQuestion
         questions[id] = answered
-        loop.after(Limit.answer) { [weak self] in self?.questions.removeValue(forKey: id)?(nil)
+        loop.after(ProxyLimits.answer) { [weak self] in self?.questions.removeValue(forKey: id)?(nil)
         }
         send(.ask(id: id, question), to: agent)
     }
@@ -113,9 +113,9 @@ final class ControlSocket {
                 close(fd)
                 return
             }
-            if connections.count >= Limit.controlConnections {
+            if connections.count >= ProxyLimits.controlConnections {
                 let why: String =
-                    "its control socket already has \(Limit.controlConnections) connections, which is the "
+                    "its control socket already has \(ProxyLimits.controlConnections) connections, which is the "
                     + "limit (database clients do not count). Check which processes hold them"
                 send(.refused(why), to: fd)
                 close(fd)
@@ -133,39 +133,39 @@ final class ControlSocket {
         (listings[fd], orders[fd]) = (nil, nil)
         guard agent == fd else { return }
         agent = nil
-        delegate.take(hasAgent: false)
+        delegate.handle(hasAgent: false)
     }
 
     private func receive(from fd: Int32) {
-        var room = [UInt8](repeating: 0, count: Message.limit + 1)
+        var room = [UInt8](repeating: 0, count: ProxyControlMessage.limit + 1)
         // Wipe the buffer afterwards, because the packet may contain the StoredKey of a role's SCRAM
         // verifier.
         defer { room.wipe() }
         switch room.withUnsafeMutableBytes({ try? Sockets.read(fd, into: $0) }) {
-        case .bytes(let count): take(packet: room[..<count], from: fd)
+        case .bytes(let count): handle(packet: room[..<count], from: fd)
         case .wouldBlock: break
         case .closed, nil: drop(fd)
         }
     }
 
-    private func take(packet: ArraySlice<UInt8>, from fd: Int32) {
-        if let admission = Message(admission: packet) { return take(admission, from: fd) }
+    private func handle(packet: ArraySlice<UInt8>, from fd: Int32) {
+        if let admission = ProxyControlMessage(admission: packet) { return handle(admission, from: fd) }
         let text = String(decoding: packet, as: UTF8.self)
-        guard packet.count <= Message.limit, let message = Message(text) else {
-            return send(.refused("not understood: \(Message.shortened(text))"), to: fd)
+        guard packet.count <= ProxyControlMessage.limit, let message = ProxyControlMessage(text) else {
+            return send(.refused("not understood: \(ProxyControlMessage.shortened(text))"), to: fd)
         }
-        take(message, from: fd)
+        handle(message, from: fd)
     }
 
-    private func take(_ message: Message, from fd: Int32) {
+    private func handle(_ message: ProxyControlMessage, from fd: Int32) {
         switch message {
         case .askState: send(.state(delegate.state(of: book.directive)), to: fd)
         case .hello(let session, let cluster): welcome(fd, session, cluster)
-        case .directive(let directive) where fd == agent: take(directive, from: fd)
-        case .readDirective(let directive) where fd == agent: delegate.take(directive, for: .reads)
-        case .hop(let settings) where fd == agent: take(settings)
+        case .directive(let directive) where fd == agent: handle(directive, from: fd)
+        case .readDirective(let directive) where fd == agent: delegate.handle(directive, for: .reads)
+        case .hop(let settings) where fd == agent: handle(settings)
         case .askClients(let start): sendClients(from: start, to: fd)
-        case .order(let order): take(order, from: fd)
+        case .order(let order): handle(order, from: fd)
         case .directive, .readDirective, .hop:
             send(
                 .refused(
@@ -179,11 +179,11 @@ final class ControlSocket {
         }
     }
 
-    private func take(_ order: SessionOrder, from fd: Int32) {
+    private func handle(_ order: ProxySessionCommand, from fd: Int32) {
         lastQuestion += 1
         let number = lastQuestion
         orders[fd] = number
-        delegate.take(order) { [weak self] tally in
+        delegate.handle(order) { [weak self] tally in
             if self?.orders[fd] == number { self?.send(.tally(tally), to: fd) }
         }
     }
@@ -209,17 +209,17 @@ final class ControlSocket {
         }
         if let agent, agent != fd { drop(agent) }
         agent = fd
-        delegate.take(hasAgent: true)
-        if book.directive != before { delegate.take(book.directive, for: .writes) }
+        delegate.handle(hasAgent: true)
+        if book.directive != before { delegate.handle(book.directive, for: .writes) }
         send(.welcome, to: fd)
         Log.notice(
             "the agent (matriarchd) has connected, and now tells the proxy where to route clients",
             [("session", "\(session)"), ("cluster", cluster)])
     }
 
-    private func take(_ directive: ProxyDirective, from fd: Int32) {
+    private func handle(_ directive: ProxyDirective, from fd: Int32) {
         let before = book.directive
-        switch book.take(directive) {
+        switch book.handle(directive) {
         case .stale(let highest):
             Log.info(
                 "ignored an outdated route from the agent: it names the primary of election term "
@@ -233,13 +233,13 @@ final class ControlSocket {
                 to: fd)
         case .accepted:
             if before.target != directive.target { Self.log(directive) }
-            delegate.take(directive, for: .writes)
-            if case .route(let route) = directive, !route.keepsAddresses { take(nil) }
+            delegate.handle(directive, for: .writes)
+            if case .route(let route) = directive, !route.keepsAddresses { handle(nil) }
         }
     }
 
-    private func take(_ settings: HopSettings?) {
-        if settings != hopSettings { delegate.take(settings) }
+    private func handle(_ settings: ProxyForwardingSettings?) {
+        if settings != hopSettings { delegate.handle(settings) }
         hopSettings = settings
     }
 
@@ -254,7 +254,7 @@ final class ControlSocket {
 
     /// Sends a message without blocking. The message is dropped if the socket's buffer is full, because the
     /// peer is then not reading.
-    private func send(_ message: Message, to fd: Int32) {
+    private func send(_ message: ProxyControlMessage, to fd: Int32) {
         _ = try? Sockets.write(fd, message.text.utf8)
     }
 }

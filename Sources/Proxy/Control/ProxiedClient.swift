@@ -19,7 +19,7 @@ public struct ProxiedClient: Hashable, Sendable {
         return Array(
             all.dropFirst(start).prefix {
                 bytes += $0.word.utf8.count + 1
-                return bytes <= Message.listLimit
+                return bytes <= ProxyControlMessage.listLimit
             })
     }
 }
@@ -43,7 +43,7 @@ extension Session {
     }
 }
 
-extension Worker {
+extension RelayWorker {
     /// Calls `done` on the worker's thread with the sessions that are connected directly to the primary, and
     /// not to a pooler or another proxy.
     func listClients(_ done: @escaping @Sendable ([ProxiedClient]) -> Void) {

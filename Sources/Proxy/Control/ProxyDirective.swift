@@ -50,7 +50,7 @@ public struct ProxyRoute: Hashable, Sendable {
     public var isDraining = false
     /// Whether the proxy tracks the state of new sessions, so that it can move them to the next primary.
     public var keepsSessions = false
-    public var rotations = Rotations()
+    public var rotations = CredentialRotationCounts()
     /// The name of the cluster member on which the target runs.
     public var member: String?
     /// The address of the proxy on the target's machine; nil if that is this proxy, or if that proxy is
@@ -90,7 +90,7 @@ public enum ProxyDirective: Hashable, Sendable {
     /// dead. It is normally well beyond `cutAfter`, when sessions are terminated anyway, and long enough for
     /// TCP to recover from a few lost packets.
     var serverSilenceSeconds: Int32 {
-        guard case .route(let route) = self else { return Limit.keepaliveSeconds }
+        guard case .route(let route) = self else { return ProxyLimits.keepaliveSeconds }
         return 3 * Int32(min(max(route.cutAfter.wholeSeconds, 5), 60))
     }
 
@@ -122,9 +122,9 @@ public enum ProxyDirective: Hashable, Sendable {
 ///
 /// This prevents an agent that was paused, or that repeats what it knew before a crash, from sending clients
 /// back to a former primary.
-struct DirectiveBook: Equatable {
+struct DirectiveTracker: Equatable {
     /// Whether a directive was accepted, or was rejected because its epoch is outdated.
-    enum Verdict: Equatable {
+    enum DirectiveAcceptance: Equatable {
         case accepted
         case stale(highestEpoch: UInt64)
     }
@@ -162,7 +162,7 @@ struct DirectiveBook: Equatable {
         self.clusterID = clusterID
     }
 
-    mutating func take(_ directive: ProxyDirective) -> Verdict {
+    mutating func handle(_ directive: ProxyDirective) -> DirectiveAcceptance {
         if case .route(let route) = directive {
             if let clusterID, let other = route.clusterID, other != clusterID { highestEpoch = 0 }
             clusterID = route.clusterID ?? clusterID
@@ -177,7 +177,7 @@ struct DirectiveBook: Equatable {
 
 /// The reasons in a `hold` directive that change how the proxy treats waiting clients. The proxy recognizes
 /// them by their text, which is part of the control socket's protocol and must never change.
-public enum StandingHold: String {
+public enum SpecialHoldReason: String {
     /// Clients may wait longer than the usual limit, `--hold-time`, until the upgrade is over.
     case patient = "PostgreSQL is being upgraded"
     /// Clients are refused at once, because waiting would not bring them a primary.

@@ -59,13 +59,13 @@ extension ProxyState {
         if let port { pairs.append(("port", "\(port)")) }
         if let readHost { pairs.append(("read_host", readHost)) }
         if let readPort { pairs.append(("read_port", "\(readPort)")) }
-        if let holdReason { pairs.append(("reason", Message.shortened(holdReason))) }
+        if let holdReason { pairs.append(("reason", ProxyControlMessage.shortened(holdReason))) }
         return pairs.map { "\($0)=\($1)" }.joined(separator: " ")
     }
 
     private static func key(_ kind: RefusalKind) -> String { "refused_\(kind.rawValue)" }
 
-    init?(fields: Fields) {
+    init?(fields: KeyValueFields) {
         guard let sessions: Int = fields.number("sessions"), let held: Int = fields.number("held") else {
             return nil
         }

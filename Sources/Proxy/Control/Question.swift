@@ -107,7 +107,7 @@ public enum ProxyAnswer: Hashable, Sendable {
     case written
     /// The LSN at which the cluster's history forks from the earlier primary's WAL, and the role's SCRAM
     /// verifier. Each is nil if the agent can't provide it.
-    case admission(historyEnd: UInt64?, verifier: Verifier?)
+    case admission(historyEnd: UInt64?, verifier: SCRAMVerifier?)
     /// The wait for the `LISTEN` sessions is over. `isInTime` is true if the asking worker's `LISTEN`
     /// sessions were restored before any other session was let in, so that they missed no notification.
     case passed(isInTime: Bool)
@@ -139,7 +139,8 @@ public enum ProxyAnswer: Hashable, Sendable {
             self = .port(Int(port))
         case ("admission", 2...3):
             self = .admission(
-                historyEnd: UInt64(words[1]), verifier: words.dropFirst(2).first.flatMap { Verifier($0) })
+                historyEnd: UInt64(words[1]), verifier: words.dropFirst(2).first.flatMap { SCRAMVerifier($0) }
+            )
         case ("passed", 1), ("late", 1): self = .passed(isInTime: words[0] == "passed")
         default: return nil
         }
@@ -165,7 +166,7 @@ public enum ProxyAnswer: Hashable, Sendable {
     /// Formats a list for an answer. A list that is nil or too long for one line is written as `*`, which
     /// means "all".
     private static func text(_ list: [String]?) -> String {
-        guard let text = list?.joined(separator: ","), text.utf8.count <= Message.listLimit else {
+        guard let text = list?.joined(separator: ","), text.utf8.count <= ProxyControlMessage.listLimit else {
             return " *"
         }
         return text.isEmpty ? "" : " " + text

@@ -6,7 +6,7 @@ typealias Bytes = UnsafeRawBufferPointer
 /// their bodies.
 struct FrameReader: Equatable, Sendable {
     /// The part of one message's body that arrived in a single read.
-    struct Piece {
+    struct MessageFragment {
         let type: Unicode.Scalar
         let body: Bytes
         let isFirst: Bool
@@ -32,7 +32,7 @@ struct FrameReader: Equatable, Sendable {
 
     /// Returns the next piece of a message in `bytes`, starting at `offset`, and advances `offset` past that
     /// piece. Returns nil when all bytes have been consumed.
-    mutating func next(in bytes: Bytes, at offset: inout Int) -> Piece? {
+    mutating func next(in bytes: Bytes, at offset: inout Int) -> MessageFragment? {
         if isLost { offset = bytes.count }
         if offset == bytes.count { return nil }
         let isFirst = headerBytes < Self.headerLength
@@ -49,7 +49,7 @@ struct FrameReader: Equatable, Sendable {
         let count = min(left, bytes.count - offset)
         let body = Bytes(rebasing: bytes[offset..<offset + count])
         (left, offset) = (left - count, offset + count)
-        let piece = Piece(type: type, body: body, isFirst: isFirst, isLast: left == 0)
+        let piece = MessageFragment(type: type, body: body, isFirst: isFirst, isLast: left == 0)
         if left == 0 { (header, headerBytes) = (0, 0) }
         return piece
     }
@@ -68,7 +68,7 @@ struct FrameReader: Equatable, Sendable {
 }
 
 /// A complete message of the PostgreSQL protocol: its type byte and its body.
-struct Frame: Equatable {
+struct ProtocolMessage: Equatable {
     let type: Unicode.Scalar
     var body: [UInt8]
 
@@ -108,18 +108,18 @@ struct Frame: Equatable {
 
 /// Assembles the pieces that a `FrameReader` returns into complete messages.
 struct FrameCollector {
-    private var frame = Frame("\0")
+    private var frame = ProtocolMessage("\0")
     /// Whether the latest message was longer than the limit, and so was truncated.
     private(set) var isCut = false
 
     /// Adds a piece to the current message, keeping at most `limit` bytes of its body. Returns the message if
     /// this was its last piece, and nil otherwise.
-    mutating func take(_ piece: FrameReader.Piece, limit: Int) -> Frame? {
-        if piece.isFirst { (frame, isCut) = (Frame(piece.type), false) }
+    mutating func handle(_ piece: FrameReader.MessageFragment, limit: Int) -> ProtocolMessage? {
+        if piece.isFirst { (frame, isCut) = (ProtocolMessage(piece.type), false) }
         let room = max(0, limit - frame.body.count)
         frame.body += Bytes(rebasing: piece.body.prefix(room))
         if piece.body.count > room { isCut = true }
-        return piece.isLast ? exchange(&frame, with: Frame("\0")) : nil
+        return piece.isLast ? exchange(&frame, with: ProtocolMessage("\0")) : nil
     }
 }
 

@@ -7,7 +7,7 @@ internal import Synchronization
 public final class ConnectionSlots: Sendable {
     /// The subject of one connection limit: the whole server, a role or a database. It is identified by a
     /// hash of the name.
-    public struct Scope: Hashable, Sendable {
+    public struct ConnectionLimitScope: Hashable, Sendable {
         let value: UInt32
 
         init(value: UInt32) { self.value = value }
@@ -30,11 +30,11 @@ public final class ConnectionSlots: Sendable {
     }
 
     /// A token that counts one session as absent in its scopes until the token is deallocated.
-    final class Absence {
-        let scopes: [Scope]
+    final class SlotReservation {
+        let scopes: [ConnectionLimitScope]
         private let slots: ConnectionSlots
 
-        init(from scopes: [Scope], in slots: ConnectionSlots) {
+        init(from scopes: [ConnectionLimitScope], in slots: ConnectionSlots) {
             (self.scopes, self.slots) = (scopes, slots)
             slots.state.withLock { for scope in scopes { $0.absent[scope, default: 0] += 1 } }
         }
@@ -50,12 +50,12 @@ public final class ConnectionSlots: Sendable {
 
     /// A token that assigns one of this proxy's spare connection slots to a new client until the token is
     /// deallocated.
-    final class Loan {
-        fileprivate let scopes: [Scope]
+    final class SpareSlotGrant {
+        fileprivate let scopes: [ConnectionLimitScope]
         fileprivate let round: Int
         private let slots: ConnectionSlots
 
-        fileprivate init(of scopes: [Scope], in round: Int, from slots: ConnectionSlots) {
+        fileprivate init(of scopes: [ConnectionLimitScope], in round: Int, from slots: ConnectionSlots) {
             (self.scopes, self.round, self.slots) = (scopes, round, slots)
         }
 
@@ -70,24 +70,27 @@ public final class ConnectionSlots: Sendable {
         var round = 0
         /// For each scope, what remains of this proxy's share of the connection slots that were free before
         /// the move.
-        var spare: [Scope: Int] = [:]
-        var absent: [Scope: Int] = [:]
+        var spare: [ConnectionLimitScope: Int] = [:]
+        var absent: [ConnectionLimitScope: Int] = [:]
         /// For each scope, the last time during this move at which a new client was waiting for the scope's
         /// absent sessions to reconnect.
-        var wanted: [Scope: Instant] = [:]
+        var wanted: [ConnectionLimitScope: Instant] = [:]
     }
 
     private let state = Mutex(State())
 
-    static func scopes(of startup: [UInt8]) -> [Scope] {
+    static func scopes(of startup: [UInt8]) -> [ConnectionLimitScope] {
         let role = StartupPacket.value(of: "user", in: startup) ?? []
         let database = StartupPacket.value(of: "database", in: startup).flatMap { $0.isEmpty ? nil : $0 }
-        return [Scope(role: role), Scope(database: database ?? role), Scope()]
+        return [
+            ConnectionLimitScope(role: role), ConnectionLimitScope(database: database ?? role),
+            ConnectionLimitScope(),
+        ]
     }
 
     /// Sets this proxy's share of the free connection slots for a new move. Sessions that are still absent
     /// from the previous move are subtracted, because Postgres counted their slots as free.
-    func share(_ free: [Scope: Int]) {
+    func share(_ free: [ConnectionLimitScope: Int]) {
         state.withLock { state in
             (state.round, state.spare, state.wanted) = (state.round + 1, free, [:])
             for (scope, count) in state.absent { state.spare[scope]? -= count }
@@ -99,22 +102,22 @@ public final class ConnectionSlots: Sendable {
     /// Takes one spare connection slot in each of `scopes`.
     ///
     /// - Returns: The token for the slot, or else the first scope that has no spare slot.
-    func lend(in scopes: [Scope]) -> (loan: Loan?, full: Scope?) {
-        let (round, full) = state.withLock { state -> (Int, Scope?) in
+    func lend(in scopes: [ConnectionLimitScope]) -> (loan: SpareSlotGrant?, full: ConnectionLimitScope?) {
+        let (round, full) = state.withLock { state -> (Int, ConnectionLimitScope?) in
             let full = scopes.first { state.spare[$0] ?? 1 < 1 }
             if full == nil { for scope in scopes { state.spare[scope]? -= 1 } }
             return (state.round, full)
         }
-        return (full == nil ? Loan(of: scopes, in: round, from: self) : nil, full)
+        return (full == nil ? SpareSlotGrant(of: scopes, in: round, from: self) : nil, full)
     }
 
     /// Stops rationing the slots of `scope`, so that only Postgres' own limit applies again. This is called
     /// when no proxy has absent sessions in the scope, and no move is about to create any.
-    func release(_ scope: Scope) { state.withLock { $0.spare[scope] = nil } }
+    func release(_ scope: ConnectionLimitScope) { state.withLock { $0.spare[scope] = nil } }
 
     /// Returns whether this proxy has absent sessions in `scope`. Also records that a new client is waiting
     /// for those sessions, so that they reconnect first.
-    func awaitAbsent(of scope: Scope) -> Bool {
+    func awaitAbsent(of scope: ConnectionLimitScope) -> Bool {
         state.withLock { state in
             if state.absent[scope] != nil || state.spare[scope] != nil {
                 state.wanted[scope] = BootClock.now()
@@ -125,20 +128,22 @@ public final class ConnectionSlots: Sendable {
 
     /// Whether new clients may be competing for the slots of one of `scopes`, so that a session that
     /// disconnected now might lose its slot.
-    func isContested(_ scopes: [Scope]) -> Bool {
+    func isContested(_ scopes: [ConnectionLimitScope]) -> Bool {
         state.withLock { state in scopes.contains { state.wanted[$0] != nil || state.spare[$0] ?? 1 < 1 } }
     }
 
-    var wanted: [Scope] { state.withLock { $0.wanted.filter { $0.value.elapsed < Limit.answer }.map(\.key) } }
+    var wanted: [ConnectionLimitScope] {
+        state.withLock { $0.wanted.filter { $0.value.elapsed < ProxyLimits.answer }.map(\.key) }
+    }
 }
 
 /// The queue of one worker's new clients that must wait until the absent sessions have taken their connection
 /// slots again.
-final class Newcomers {
-    private unowned let worker: Worker
-    private var waiting: [ConnectionSlots.Scope: (sessions: [UInt64], poll: ProxyPoll)] = [:]
+final class NewClientQueue {
+    private unowned let worker: RelayWorker
+    private var waiting: [ConnectionSlots.ConnectionLimitScope: (sessions: [UInt64], poll: ProxyPoll)] = [:]
 
-    init(worker: Worker) { self.worker = worker }
+    init(worker: RelayWorker) { self.worker = worker }
 
     /// Returns whether the new client `session` may connect to the primary now. If not, the session is
     /// queued, and its connection is retried when the wait ends.
@@ -151,7 +156,7 @@ final class Newcomers {
         guard let full else { return true }
         if waiting[full] == nil {
             let poll = ProxyPoll(
-                for: full.key, on: worker, every: Limit.slowKeeperStep, within: Limit.shortestMove
+                for: full.key, on: worker, every: ProxyLimits.slowKeeperStep, within: ProxyLimits.shortestMove
             ) { [unowned self] in letIn(full, isClear: $0) }
             waiting[full] = ([], poll)
         }
@@ -159,7 +164,7 @@ final class Newcomers {
         return false
     }
 
-    private func letIn(_ scope: ConnectionSlots.Scope, isClear: Bool) {
+    private func letIn(_ scope: ConnectionSlots.ConnectionLimitScope, isClear: Bool) {
         if isClear, worker.keeper.isBetweenMoves { worker.cancelHandler.slots.release(scope) }
         for id in waiting.removeValue(forKey: scope)?.sessions ?? [] {
             guard let session = worker.sessions[id], !session.clearedScopes.contains(scope) else { continue }

@@ -8,8 +8,9 @@ extension KeptSession {
     /// the connection.
     private static let peerHasClosed: Int32 = 0x2000
     private static let cancelled =
-        Frame("E", [UInt8]("SERROR\0VERROR\0C57014\0Mcanceling statement due to user request\0\0")).bytes
-    private static let ready = Frame("Z", [UInt8(ascii: "I")]).bytes
+        ProtocolMessage("E", [UInt8]("SERROR\0VERROR\0C57014\0Mcanceling statement due to user request\0\0"))
+        .bytes
+    private static let ready = ProtocolMessage("Z", [UInt8(ascii: "I")]).bytes
 
     /// Whether this session has held messages and uses TLS. A cancel request for these messages would also be
     /// encrypted, so the proxy must first read the new TLS connections that are waiting.
@@ -24,14 +25,14 @@ extension KeptSession {
         clientReady(.read)
         let isAtServer = flow.unanswered > 0 || flow.isBatchOpen
         if phase == .preparing || phase == .relaying && isAtServer { return false }
-        if !unsent.isEmpty { perform { () throws(Stop) in try refuseUnsent() } }
+        if !unsent.isEmpty { perform { () throws(SessionStopReason) in try refuseUnsent() } }
         return true
     }
 
     /// Discards the held messages, and sends the client the error that Postgres sends for a cancelled
     /// statement. If more than one batch (a Query, or the messages up to a Sync) is held, the session is
     /// terminated instead, because the later batches might otherwise run without the first.
-    private func refuseUnsent() throws(Stop) {
+    private func refuseUnsent() throws(SessionStopReason) {
         var (reader, types, offset) = (FrameReader(), [Unicode.Scalar](), 0)
         unsent.withUnsafeBytes { bytes in
             while let piece = reader.next(in: bytes, at: &offset) { types.append(piece.type) }
@@ -42,13 +43,13 @@ extension KeptSession {
         else { throw .obstacle(.cancelled) }
         (unsent, cancelledBatch) = ([], isWhole ? nil : FrameReader())
         let answer = Self.cancelled + (isWhole ? Self.ready : [])
-        try answer.lend { bytes throws(Stop) in try send(toClient: bytes) }
+        try answer.lend { bytes throws(SessionStopReason) in try send(toClient: bytes) }
     }
 
     /// Discards the remaining messages of a cancelled batch, up to and including its Sync.
     ///
     /// - Returns: The bytes that follow the Sync, or all of `bytes` if no batch is being discarded.
-    func skipCancelledBatch(in bytes: Bytes) throws(Stop) -> Bytes {
+    func skipCancelledBatch(in bytes: Bytes) throws(SessionStopReason) -> Bytes {
         var offset = 0
         while let piece = cancelledBatch?.next(in: bytes, at: &offset) {
             if piece.type == "X" { throw .clientLost }
@@ -57,21 +58,23 @@ extension KeptSession {
                 throw .obstacle(.cancelled)
             }
             cancelledBatch = nil
-            try Self.ready.lend { bytes throws(Stop) in try send(toClient: bytes) }
+            try Self.ready.lend { bytes throws(SessionStopReason) in try send(toClient: bytes) }
         }
         return Bytes(rebasing: bytes[offset...])
     }
 
     /// Throws if the client has disconnected. This check runs before held messages are forwarded, so that the
     /// server does not run a statement that its client has abandoned.
-    func requireClient() throws(Stop) {
+    func requireClient() throws(SessionStopReason) {
         // When the proxy's buffer is full, the client's close may be queued behind bytes that the proxy
         // cannot read. So the proxy sends a harmless ParameterStatus. A closed socket answers any data with a
         // TCP reset, which discards those bytes and reveals the close.
-        if unsent.count >= Limit.statementBytes, !isUnderHold, flow.server.isBetweenMessages,
+        if unsent.count >= ProxyLimits.statementBytes, !isUnderHold, flow.server.isBetweenMessages,
             let known = transcript.parameters[[UInt8]("server_encoding")]
         {
-            try Frame("S", known).bytes.lend { bytes throws(Stop) in try send(toClient: bytes) }
+            try ProtocolMessage("S", known).bytes.lend { bytes throws(SessionStopReason) in
+                try send(toClient: bytes)
+            }
         }
         if clientShows(Self.peerHasClosed) { throw .clientLost }
     }

@@ -4,14 +4,14 @@ internal import Platform
 ///
 /// The session's *image* is the state that must be restored on that primary. A *hold* delays each session's
 /// next transaction during a switchover. A *listener* is a session that has run `LISTEN`.
-final class Move {
+final class SessionMoveState {
     /// The session's image, or the reason why the session cannot move. It is nil until the image has been
     /// read, and is reset to nil whenever a client message reaches the server, because that message may
     /// change the state.
     var finding: Result<SessionImage, SessionObstacle>?
     /// Whether the last reading found the session movable. Unlike `finding`, this value survives further
     /// client messages. It is used for the counts that the proxy reports.
-    var prospect: KeptSession.Standing?
+    var prospect: KeptSession.SessionMovability?
     /// Whether the proxy should read the session's image as soon as the session is idle.
     var isWanted = false
     /// Whether this session is exempt from the hold until the agent's next order to hold.
@@ -20,7 +20,7 @@ final class Move {
     var sequenceReads = 0
     /// Whether this listener has received all notifications from the old primary.
     var isFlushed = false
-    var reading: ImageReading?
+    var reading: SessionImageReader?
     var collector = FrameCollector()
 
     var giveUpAt = Deadline.never
@@ -34,18 +34,18 @@ final class Move {
     var refusals = 0
     /// Reserves the session's connection slot against new clients while the session has no server. It is nil
     /// if no slot is reserved.
-    var absence: ConnectionSlots.Absence?
+    var absence: ConnectionSlots.SlotReservation?
     /// The old primary, if the session is temporarily returning to it during a switchover because an open
     /// transaction may be waiting for this session. Otherwise it is nil.
     var drainingPrimary: ProxyTarget?
     /// The epoch (the number of the primary's period in office) of the primary whose agent has agreed to take
     /// the session.
     var epoch: UInt64 = 0
-    var verifier: Verifier?
+    var verifier: SCRAMVerifier?
     var login: RepeatedLogin?
-    var restoration: Dialogue?
+    var restoration: InternalQuery?
     var serverKey: [UInt8] = []
-    var parameters: [Frame] = []
+    var parameters: [ProtocolMessage] = []
 
     var image: SessionImage? { try? finding?.get() }
     var isListener: Bool { image?.channels.isEmpty == false }
@@ -63,7 +63,7 @@ extension KeptSession {
     /// knows none.
     var knownObstacle: SessionObstacle? {
         if isReplication { return .replication }
-        if flow.isConfused || transcript.hasUnreadPast { return .unreadable }
+        if flow.isCountUnreliable || transcript.mayHaveMissedSettings { return .unreadable }
         if transcript.prepared.isIncomplete { return .tooLarge }
         if flow.isLoggedIn, !transcript.login.canBeRepeated { return .login }
         if keeper.rotations.haveBothGrown(since: rotations) { return .rotated }
@@ -78,18 +78,18 @@ extension KeptSession {
 
     /// Returns the state of the session's move, and creates that state if it does not exist yet.
     @discardableResult
-    func moving() -> Move {
-        let move = move ?? Move()
+    func moving() -> SessionMoveState {
+        let move = move ?? SessionMoveState()
         self.move = move
         return move
     }
 
     /// Advances the session as far as the `SessionKeeper`'s current orders require: forwards waiting client
     /// messages, reads the image, holds the session, or closes its idle server connection.
-    func followOrders() throws(Stop) {
+    func followOrders() throws(SessionStopReason) {
         if phase == .held, !isUnderHold, flow.server.isBetweenMessages { phase = .relaying }
         if phase == .detached, !unsent.isEmpty {
-            keeper.wake(after: keeper.isHolding ? Limit.keeperStep : .zero)
+            keeper.wake(after: keeper.isHolding ? ProxyLimits.keeperStep : .zero)
         }
         guard phase == .relaying else { return }
         if needsScreening, keeper.screening != nil, !isUnderHold { return }
@@ -110,26 +110,26 @@ extension KeptSession {
     }
 
     private var mayPark: Bool {
-        move?.image?.channels.isEmpty == true && unsent.isEmpty && answeredAt.elapsed >= Limit.idleness
+        move?.image?.channels.isEmpty == true && unsent.isEmpty && answeredAt.elapsed >= ProxyLimits.idleness
             && !session.mustHoldReplies
             && !worker.cancelHandler.slots.isContested(ConnectionSlots.scopes(of: startup))
     }
 
     /// Closes an idle session's server connection before the hold begins, so that held clients need not wait
     /// for that server process to exit.
-    private func park() throws(Stop) {
-        try send(toServer: Frame("X").bytes)
+    private func park() throws(SessionStopReason) {
+        try send(toServer: ProtocolMessage("X").bytes)
         detach()
     }
 
     /// Returns whether the hold must be delayed because the client may still call `lastval()` or `currval()`.
     /// These functions work only on the server that ran the `INSERT`, so the client gets a short time to send
     /// such a query, and the query is let through.
-    private func awaitsSequenceRead(_ move: Move) throws(Stop) -> Bool {
+    private func awaitsSequenceRead(_ move: SessionMoveState) throws(SessionStopReason) -> Bool {
         guard move.finding == nil else { return false }
-        if unsent.isEmpty { return BootClock.now() < answeredAt + Limit.sequenceRead }
-        let text = unsent.prefix(Limit.executedStatementBytes).map { $0 | 0x20 }
-        guard move.sequenceReads < Limit.sequenceReads,
+        if unsent.isEmpty { return BootClock.now() < answeredAt + ProxyLimits.sequenceRead }
+        let text = unsent.prefix(ProxyLimits.executedStatementBytes).map { $0 | 0x20 }
+        guard move.sequenceReads < ProxyLimits.sequenceReads,
             ["lastval", "currval"].contains(where: { text.firstRange(of: $0.utf8) != nil })
         else { return false }
         move.sequenceReads += 1
@@ -137,8 +137,8 @@ extension KeptSession {
         return true
     }
 
-    private func beginReading(_ move: Move) throws(Stop) {
-        var reading = ImageReading(
+    private func beginReading(_ move: SessionMoveState) throws(SessionStopReason) {
+        var reading = SessionImageReader(
             transcript, user: user, epoch: session.target?.epoch ?? 0, catalog: keeper.catalogs[database])
         let request = reading.dialogue.finish()
         (move.reading, phase) = (reading, .reading)
@@ -153,29 +153,29 @@ extension KeptSession {
     }
 
     /// Handles bytes from the server while the proxy, rather than the client, is using the server connection.
-    func takeOwnReplies(_ bytes: Bytes) throws(Stop) {
+    func handleOwnReplies(_ bytes: Bytes) throws(SessionStopReason) {
         var offset = 0
         while phase != .relaying, let piece = flow.server.next(in: bytes, at: &offset) {
             if phase == .preparing {
-                try takeWhilePreparing(piece)
-            } else if let move, let frame = move.collector.take(piece, limit: Limit.imageBytes) {
-                try take(frame, move)
+                try handleWhilePreparing(piece)
+            } else if let move, let frame = move.collector.handle(piece, limit: ProxyLimits.imageBytes) {
+                try handle(frame, move)
             }
         }
         if flow.server.isLost { throw .obstacle(.unreadable) }
         guard offset < bytes.count else { return }
         let rest = Bytes(rebasing: bytes[offset...])
-        try send(toClient: rest, risk: transcript.takeFromServer(rest))
+        try send(toClient: rest, risk: transcript.handleServerBytes(rest))
     }
 
-    private func take(_ frame: Frame, _ move: Move) throws(Stop) {
+    private func handle(_ frame: ProtocolMessage, _ move: SessionMoveState) throws(SessionStopReason) {
         if frame.type == "A" { return try forward(frame) }
         if frame.type == "S" {
             move.parameters = move.parameters.filter { $0.texts(1) != frame.texts(1) } + [frame]
             if phase != .reading, phase != .loggingIn, phase != .restoring { try reportParameters(move) }
             return
         }
-        if phase == .loggingIn || phase == .restoring { return try takeWhileResuming(frame, move) }
+        if phase == .loggingIn || phase == .restoring { return try handleWhileResuming(frame, move) }
         if frame.isFatal { throw .serverLost }
         switch frame.type {
         case "N": break
@@ -188,19 +188,20 @@ extension KeptSession {
     /// Forwards the collected ParameterStatus messages whose values differ from what the client last
     /// received. The client therefore does not see a parameter that the proxy's own queries changed and
     /// changed back.
-    func reportParameters(_ move: Move) throws(Stop) {
+    func reportParameters(_ move: SessionMoveState) throws(SessionStopReason) {
         for frame in exchange(&move.parameters, with: []) where transcript.note(parameter: frame) {
             try forward(frame)
         }
     }
 
-    func forward(_ frame: Frame) throws(Stop) {
-        try frame.bytes.lend { bytes throws(Stop) in try send(toClient: bytes) }
+    func forward(_ frame: ProtocolMessage) throws(SessionStopReason) {
+        try frame.bytes.lend { bytes throws(SessionStopReason) in try send(toClient: bytes) }
     }
 
-    private func continueReading(_ frame: Frame, _ move: Move) throws(Stop) {
+    private func continueReading(_ frame: ProtocolMessage, _ move: SessionMoveState) throws(SessionStopReason)
+    {
         guard phase == .reading else { throw .obstacle(.unreadable) }
-        move.reading?.dialogue.take(frame)
+        move.reading?.dialogue.handle(frame)
         guard move.reading?.dialogue.isAnswered == true, var reading = move.reading.take() else { return }
         // The last ReadyForQuery must report an idle session. It may not if a cancel request from the client
         // interrupted the proxy's final `COMMIT`.
@@ -225,10 +226,10 @@ extension KeptSession {
 
     /// Sends a Sync for a held listener, because the server delivers all pending notifications before it
     /// answers. This is called when no session can send new notifications any more.
-    func flushNotifications() throws(Stop) {
+    func flushNotifications() throws(SessionStopReason) {
         guard phase == .held, move?.isListener == true else { return }
         phase = .flushing
-        try send(toServer: Frame("S").bytes)
+        try send(toServer: ProtocolMessage("S").bytes)
     }
 
     /// Handles the loss of the server, which has failed or is no longer the primary. Depending on its phase,
@@ -246,8 +247,8 @@ extension KeptSession {
         case .detached, .asking, .connecting, .loggingIn, .restoring:
             // If two logins compete for a role's last connection slot at the same moment, Postgres refuses
             // both. A random delay separates their retries.
-            let crowding = Limit.retry * Double.random(in: 0...Double(move?.refusals ?? 0))
-            move?.retryAt = BootClock.now() + Limit.retry + crowding
+            let crowding = ProxyLimits.retry * Double.random(in: 0...Double(move?.refusals ?? 0))
+            move?.retryAt = BootClock.now() + ProxyLimits.retry + crowding
             detach()
         }
     }
@@ -256,7 +257,7 @@ extension KeptSession {
         guard withheld == nil else { return giveUp(.transaction) }
         session.closeServer()
         session.setTimer(nil)
-        (session.stage, session.cancelHold, session.toServer) = (.detached, nil, Pipe())
+        (session.stage, session.cancelHold, session.toServer) = (.detached, nil, RelayBuffer())
         (phase, flow.server) = (.detached, FrameReader())
         if let move {
             (move.verifier, move.login, move.restoration, move.parameters) = (nil, nil, nil, [])

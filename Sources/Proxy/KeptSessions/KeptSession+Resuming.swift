@@ -27,19 +27,19 @@ extension KeptSession {
     ///
     /// - Parameter sent: The number of bytes of the startup packet that have already been sent to the server.
     func logIn(after sent: Int = 0) {
-        perform { () throws(Stop) in
+        perform { () throws(SessionStopReason) in
             guard let move, session.target?.epoch == move.epoch else { throw .serverLost }
             let isStranger = session.serverTLS.map { !worker.tls.knows($0) } ?? false
             move.login = RepeatedLogin(
                 transcript.login, verifier: move.verifier.take(), binding: session.serverTLS?.binding ?? [],
                 isStranger: isStranger)
-            session.beginTalk()
+            session.enterRelayingStage()
             (session.received, phase) = ([], .loggingIn)
             try send(toServer: Array(startup[sent...]))
         }
     }
 
-    func takeWhileResuming(_ frame: Frame, _ move: Move) throws(Stop) {
+    func handleWhileResuming(_ frame: ProtocolMessage, _ move: SessionMoveState) throws(SessionStopReason) {
         switch frame.type {
         case "N", "v": break
         case "E" where frame.isFatal:
@@ -49,15 +49,15 @@ extension KeptSession {
             // After SQLSTATE class 53 (insufficient resources) the proxy retries a few times, because a
             // connection slot may soon be free. New clients no longer wait for this session, though.
             (move.refusals, move.absence) = (move.refusals + 1, nil)
-            let most = move.isListener ? Limit.crowdedListenerLogins : Limit.crowdedLogins
+            let most = move.isListener ? ProxyLimits.crowdedListenerLogins : ProxyLimits.crowdedLogins
             throw frame.field("C").hasPrefix("53") && move.refusals < most
                 ? .serverLost : .obstacle(.loginRefused)
         case _ where phase == .restoring:
-            move.restoration?.take(frame)
+            move.restoration?.handle(frame)
             if move.restoration?.isAnswered == true { try finishRestoring(move) }
         case "R":
             let answer = Result { () throws(SessionObstacle) in try move.login?.answer(frame) ?? [] }
-            try send(toServer: answer.mapError(Stop.obstacle).get())
+            try send(toServer: answer.mapError(SessionStopReason.obstacle).get())
         case "K": move.serverKey = frame.body
         case "Z" where move.login?.isAccepted == true:
             (move.login, move.restoration, phase) = (nil, move.image?.restoration(for: user), .restoring)
@@ -66,7 +66,7 @@ extension KeptSession {
         }
     }
 
-    private func finishRestoring(_ move: Move) throws(Stop) {
+    private func finishRestoring(_ move: SessionMoveState) throws(SessionStopReason) {
         guard let image = move.image, let restoration = move.restoration.take() else { return }
         keeper.log(restoration)
         do { try image.verify(restoration, at: move.epoch) } catch { throw .obstacle(error) }
@@ -86,13 +86,13 @@ extension KeptSession {
             // The session has returned to a primary that is about to stop, so it is held again. Its image is
             // still valid.
             let image = move?.finding
-            (phase, move) = (.held, Move())
+            (phase, move) = (.held, SessionMoveState())
             move?.finding = image
             return
         }
         if !keeper.isParking { worker.counters.moved.add(1, ordering: .relaxed) }
         if flow.server.isBetweenMessages { return (phase, move) = (.relaying, nil) }
-        (phase, move) = (.held, Move())
+        (phase, move) = (.held, SessionMoveState())
         move?.isExcused = true
     }
 }

@@ -7,7 +7,7 @@ internal import Platform
 /// Before a move, the proxy *holds* the session, which means that it delays the client's next transaction. It
 /// also reads the session's *image*: its settings, prepared statements and `LISTEN` channels. A *listener* is
 /// a session that has such channels.
-final class KeptSession: FollowedSession {
+final class KeptSession: ProtocolAwareSession {
     /// The step that the session has reached, from normal relaying through the steps of a move.
     enum Phase: Equatable {
         case relaying
@@ -33,7 +33,7 @@ final class KeptSession: FollowedSession {
     }
 
     var phase = Phase.relaying
-    var transcript = Transcript()
+    var transcript = SessionProtocolState()
     /// The client's startup packet, which the proxy sends again to log in at the next primary.
     let startup: [UInt8]
     let isReplication: Bool
@@ -43,7 +43,7 @@ final class KeptSession: FollowedSession {
     /// The time at which the proxy last relayed a reply from the server to the client.
     var answeredAt = BootClock.now()
     /// The state of a move that is being prepared or is in progress, or nil if there is none.
-    var move: Move?
+    var move: SessionMoveState?
     var preparation: StatementRestoration?
     /// Whether the proxy has sent the server a Flush, to get the outstanding replies that must arrive before
     /// the client's next message can be forwarded.
@@ -52,7 +52,7 @@ final class KeptSession: FollowedSession {
     /// nil unless the proxy is waiting for the Sync that ends this batch.
     var cancelledBatch: FrameReader?
     /// The cluster's counts of secret and password rotations at the time when the client logged in.
-    let rotations: Rotations
+    let rotations: CredentialRotationCounts
 
     var keeper: SessionKeeper { session.worker.keeper }
 
@@ -60,7 +60,7 @@ final class KeptSession: FollowedSession {
     ///
     /// - Parameter record: The state that the proxy saved for this session before it re-executed itself, or
     ///   nil for a new session.
-    init(_ session: Session, startup: [UInt8], record: KeptRecord? = nil) {
+    init(_ session: Session, startup: [UInt8], record: KeptSessionRecord? = nil) {
         self.startup = startup
         isReplication =
             StartupPacket.parse(startup) == .packet(.init(kind: .replication, length: startup.count))
@@ -70,7 +70,7 @@ final class KeptSession: FollowedSession {
         super.init(session)
     }
 
-    override var flow: MessageFlow {
+    override var flow: ProtocolMessageTracker {
         get { transcript.flow }
         set { transcript.flow = newValue }
     }
@@ -79,23 +79,23 @@ final class KeptSession: FollowedSession {
     override var hasPassedAll: Bool { unsent.isEmpty }
     /// Whether the proxy keeps reading from the client. It reads a held client too, up to a limit, so that it
     /// notices when the client closes the connection.
-    override var hasRoomForClient: Bool { unsent.count < Limit.statementBytes }
+    override var hasRoomForClient: Bool { unsent.count < ProxyLimits.statementBytes }
 
     /// Whether the proxy keeps reading from the server, into a limited buffer, although the client has not
     /// read the earlier results. Otherwise a slow client would delay a switchover or the proxy's own queries.
     override var takesUnreadResults: Bool {
         guard session.toClient.isBlocked, !session.toClient.isEnding else { return false }
-        return session.toClient.pending.count < Limit.unreadBytes
-            && (phase != .relaying || keeper.isHolding && keeper.unreadBytes < Limit.allUnreadBytes)
+        return session.toClient.pending.count < ProxyLimits.unreadBytes
+            && (phase != .relaying || keeper.isHolding && keeper.unreadBytes < ProxyLimits.allUnreadBytes)
     }
 
-    override func advance() throws(Stop) {
+    override func advance() throws(SessionStopReason) {
         if move != nil || keeper.isHolding || !unsent.isEmpty { try followOrders() }
     }
 
-    override func takeCancel() -> Bool { !cancelHeldStatement() }
+    override func handleCancel() -> Bool { !cancelHeldStatement() }
     override func loseServer() { leaveServer() }
-    override func serverStoppedReading() throws(Stop) { throw .serverLost }
+    override func serverStoppedReading() throws(SessionStopReason) { throw .serverLost }
 
     override func serverFailed() {
         if phase == .relaying, !keeper.isHolding { session.end() } else { leaveServer() }
@@ -108,9 +108,9 @@ final class KeptSession: FollowedSession {
 
     // MARK: From the client
 
-    override func notePassed(_ bytes: Bytes) { _ = transcript.takeFromClient(bytes) }
+    override func notePassed(_ bytes: Bytes) { _ = transcript.handleClientBytes(bytes) }
 
-    override func take(fromClient given: Bytes) throws(Stop) {
+    override func handle(fromClient given: Bytes) throws(SessionStopReason) {
         let bytes = try skipCancelledBatch(in: given)
         if phase == .relaying, unsent.isEmpty { return try pass(bytes) }
         unsent += bytes
@@ -119,8 +119,8 @@ final class KeptSession: FollowedSession {
 
     /// Forwards the client's bytes to the server, up to the first message that must wait. The remaining bytes
     /// are appended to `unsent`.
-    private func pass(_ bytes: Bytes, passingOne: Bool = false) throws(Stop) {
-        let count = transcript.takeFromClient(bytes, holding: isUnderHold, passingOne: passingOne)
+    private func pass(_ bytes: Bytes, passingOne: Bool = false) throws(SessionStopReason) {
+        let count = transcript.handleClientBytes(bytes, holding: isUnderHold, passingOne: passingOne)
         if transcript.needsLostStatement { throw .obstacle(.statement) }
         if count < bytes.count { unsent += bytes[count...] }
         guard count > 0 else { return }
@@ -129,19 +129,23 @@ final class KeptSession: FollowedSession {
         try send(toServer: Bytes(rebasing: bytes[..<count]))
     }
 
-    func passUnsent(passingOne: Bool = false) throws(Stop) {
+    func passUnsent(passingOne: Bool = false) throws(SessionStopReason) {
         if flow.isLoggedIn { try requireClient() }
-        try exchange(&unsent, with: []).lend { bytes throws(Stop) in try pass(bytes, passingOne: passingOne) }
+        try exchange(&unsent, with: []).lend { bytes throws(SessionStopReason) in
+            try pass(bytes, passingOne: passingOne)
+        }
     }
 
     // MARK: From the server
 
-    override func take(fromServer bytes: Bytes) throws(Stop) {
-        guard phase == .relaying else { return try takeOwnReplies(bytes) }
+    override func handle(fromServer bytes: Bytes) throws(SessionStopReason) {
+        guard phase == .relaying else { return try handleOwnReplies(bytes) }
         answeredAt = BootClock.now()
         if session.toClient.isBlocked, keeper.isHolding { keeper.unreadBytes += bytes.count }
-        try super.take(fromServer: bytes)
+        try super.handle(fromServer: bytes)
     }
 
-    override func read(fromServer bytes: Bytes) -> ReplyRisk { transcript.takeFromServer(bytes) }
+    override func read(fromServer bytes: Bytes) -> CommitAcknowledgementRisk {
+        transcript.handleServerBytes(bytes)
+    }
 }

@@ -3,12 +3,12 @@ internal import Platform
 /// Polls this proxy and the other members' proxies until none of them reports a given condition, or until a
 /// timeout.
 ///
-/// The condition is named by a fake cancel key. `UnreadConnections.key` asks for TLS connections that may
-/// carry a cancel request. The key of a `ConnectionSlots.Scope` asks for sessions that are between two
+/// The condition is named by a fake cancel key. `UnreadTLSConnectionCounter.key` asks for TLS connections that may
+/// carry a cancel request. The key of a `ConnectionSlots.ConnectionLimitScope` asks for sessions that are between two
 /// servers. Polling stops when this object is deallocated. The object may be used only on its worker's
 /// thread.
 final class ProxyPoll {
-    private unowned let worker: Worker
+    private unowned let worker: RelayWorker
     private let key: [UInt8]
     private let interval: Duration
     private let deadline: Deadline
@@ -21,7 +21,7 @@ final class ProxyPoll {
     /// - Parameter done: Called once, and never before this initializer returns. Its argument is false if a
     ///   proxy still reported the condition at the timeout.
     init(
-        for key: [UInt8], on worker: Worker, every interval: Duration, within time: Duration,
+        for key: [UInt8], on worker: RelayWorker, every interval: Duration, within time: Duration,
         _ done: @escaping (_ isClear: Bool) -> Void
     ) {
         let peers = worker.keeper.peerProxies
@@ -33,13 +33,13 @@ final class ProxyPoll {
 
     /// Asks the proxy at the address `peer` for the key, or asks this proxy if `peer` is nil.
     private func ask(_ peer: SocketAddress?) {
-        guard let peer else { return take(isFound: worker.cancelHandler.finds(key), by: nil) }
-        worker.lookUp(key, at: peer, within: Limit.screeningAnswer) { [weak self] in
-            self?.take(isFound: $0 != nil, by: peer)
+        guard let peer else { return handle(isFound: worker.cancelHandler.finds(key), by: nil) }
+        worker.lookUp(key, at: peer, within: ProxyLimits.screeningAnswer) { [weak self] in
+            self?.handle(isFound: $0 != nil, by: peer)
         }
     }
 
-    private func take(isFound: Bool, by peer: SocketAddress?) {
+    private func handle(isFound: Bool, by peer: SocketAddress?) {
         if isFound, !deadline.isPast {
             worker.loop.after(interval) { [weak self] in self?.ask(peer) }
             return
@@ -53,7 +53,7 @@ extension CancelHandler {
     /// Returns this proxy's answer to a `ProxyPoll`: whether the condition that `key` stands for is true
     /// here. It may be called from any thread.
     func finds(_ key: [UInt8]) -> Bool {
-        if key == UnreadConnections.key { return !unread.isEmpty }
-        return ConnectionSlots.Scope(key: key).map(slots.awaitAbsent) ?? false
+        if key == UnreadTLSConnectionCounter.key { return !unread.isEmpty }
+        return ConnectionSlots.ConnectionLimitScope(key: key).map(slots.awaitAbsent) ?? false
     }
 }

@@ -15,23 +15,23 @@ internal import Synchronization
 final class SessionKeeper {
     /// The answer of the next primary's agent to the question whether a role's sessions from a former primary
     /// may continue.
-    struct Admission {
+    struct ResumePermission {
         /// The LSN up to which the next primary's history contains the former primary's WAL. It is nil if the
         /// next primary is not known to have that WAL.
         let historyEnd: UInt64?
-        let verifier: Verifier?
+        let verifier: SCRAMVerifier?
     }
 
     /// An agent's order that has not been answered yet, with the callback that sends the answer.
     private struct RunningOrder {
-        let order: SessionOrder
+        let order: ProxySessionCommand
         let began = BootClock.now()
         let done: @Sendable (SessionTally) -> Void
     }
 
     /// The state of the wait for listeners. No other session may connect to the next primary until the
     /// listeners of all proxies are restored, because a listener could otherwise miss a notification.
-    private struct Barrier {
+    private struct ListenerBarrierState {
         /// The number of workers, across all proxies, that have listeners.
         let groups: Int
         /// A random ID for this worker's group of listeners, or nil if the worker has no listeners.
@@ -44,10 +44,10 @@ final class SessionKeeper {
         var isAsked = false
     }
 
-    private unowned let worker: Worker
-    private lazy var newcomers = Newcomers(worker: worker)
+    private unowned let worker: RelayWorker
+    private lazy var newcomers = NewClientQueue(worker: worker)
     /// The analysis of each database's stored code, keyed by database name. Each survey reads the code again.
-    var catalogs: [[UInt8]: DatabaseCode] = [:]
+    var catalogs: [[UInt8]: StoredCodeAnalysis] = [:]
     /// The timer that discards the results of a survey if no switchover follows, or nil if that timer is not
     /// running.
     private var expiry: TimerID?
@@ -66,19 +66,19 @@ final class SessionKeeper {
     var unreadBytes = 0
     /// The time before which idle sessions do not reconnect, so that the sessions with waiting clients reach
     /// the new primary first.
-    private var calmAt = Instant.zero
-    private var barrier: Barrier?
+    private var idleResumeTime = Instant.zero
+    private var barrier: ListenerBarrierState?
     /// The running search for cancel requests among the waiting TLS connections of all proxies, or nil if
     /// there is none. During the search, no held statement of a TLS session is sent to a server, because its
     /// client may have cancelled it.
     private(set) var screening: ProxyPoll?
     private var isExcusing = false
     private var orders: [RunningOrder] = []
-    private var questions: [ProxyQuestion: [(Admission?) -> Void]] = [:]
+    private var questions: [ProxyQuestion: [(ResumePermission?) -> Void]] = [:]
     private var timer: (id: TimerID, at: Instant)?
     private var warning = ThrottledWarning()
 
-    init(worker: Worker) { self.worker = worker }
+    init(worker: RelayWorker) { self.worker = worker }
 
     var isHolding: Bool { hold != nil }
     var isAtRest: Bool { hold == nil && barrier == nil && orders.isEmpty }
@@ -86,7 +86,9 @@ final class SessionKeeper {
     var isBetweenMoves: Bool { hold == nil && expiry == nil }
     /// The time at which the proxy terminates a session whose client starts to wait now, unless a primary has
     /// taken the session by then.
-    private var nextDeadline: Deadline { BootClock.now() + max(worker.options.holdTime, Limit.shortestMove) }
+    private var nextDeadline: Deadline {
+        BootClock.now() + max(worker.options.holdTime, ProxyLimits.shortestMove)
+    }
     private var route: ProxyRoute? { worker.newestRoute }
     private var kept: [KeptSession] { worker.sessions.values.compactMap(\.kept) }
 
@@ -108,7 +110,7 @@ final class SessionKeeper {
         hold != nil || barrier != nil && session.kept?.move?.isListener != true
     }
 
-    var rotations: Rotations { route?.rotations ?? Rotations() }
+    var rotations: CredentialRotationCounts { route?.rotations ?? CredentialRotationCounts() }
 
     func shared(_ text: [UInt8]) -> [UInt8] { texts.insert(text).memberAfterInsert }
 
@@ -133,7 +135,9 @@ final class SessionKeeper {
     private func screen(within time: Duration, then next: @escaping (_ isClear: Bool) -> Void = { _ in }) {
         screening = nil
         guard kept.contains(where: \.needsScreening) else { return }
-        screening = ProxyPoll(for: UnreadConnections.key, on: worker, every: Limit.keeperStep, within: time) {
+        screening = ProxyPoll(
+            for: UnreadTLSConnectionCounter.key, on: worker, every: ProxyLimits.keeperStep, within: time
+        ) {
             [unowned self] isClear in
             screening = nil
             next(isClear)
@@ -159,7 +163,7 @@ final class SessionKeeper {
 
     // MARK: Orders
 
-    func take(_ order: SessionOrder, _ done: @escaping @Sendable (SessionTally) -> Void) {
+    func handle(_ order: ProxySessionCommand, _ done: @escaping @Sendable (SessionTally) -> Void) {
         guard worker.directive.target?.epoch == order.epoch else { return done(SessionTally()) }
         switch order.step {
         case .survey: if hold == nil { beginSurvey() }
@@ -179,10 +183,11 @@ final class SessionKeeper {
         case .seal(let groups, let isRestart):
             let hasListeners = kept.contains { $0.phase == .held && $0.move?.isListener == true }
             let own: UInt64? = hasListeners ? .random(in: 1 ... .max) : nil
-            barrier = groups == 0 ? nil : Barrier(groups: groups, own: own, isRestart: isRestart)
+            barrier = groups == 0 ? nil : ListenerBarrierState(groups: groups, own: own, isRestart: isRestart)
             for session in kept where session.isUnderHold {
                 if session.standing == .busy { session.loseServer() }
-                session.perform { () throws(KeptSession.Stop) in try session.flushNotifications() }
+                session.perform { () throws(KeptSession.SessionStopReason) in try session.flushNotifications()
+                }
             }
         }
         orders.append(RunningOrder(order: order, done: done))
@@ -197,7 +202,7 @@ final class SessionKeeper {
 
     private func expireImages() {
         if let expiry { worker.loop.cancel(expiry) }
-        expiry = worker.loop.after(Limit.imageAge) { [unowned self] in
+        expiry = worker.loop.after(ProxyLimits.imageAge) { [unowned self] in
             (expiry, parkingEpoch) = (nil, nil)
             if hold == nil { forgetImages() }
             step()
@@ -236,19 +241,20 @@ final class SessionKeeper {
             // The order to hold may arrive before the directive that closes the old primary's route. So a
             // route to the same primary ends the hold only if the route was closed in between, or if the
             // order is no longer recent.
-            guard open.epoch != hold.epoch || hold.isClosed || BootClock.now() > hold.at + Limit.answer else {
+            guard open.epoch != hold.epoch || hold.isClosed || BootClock.now() > hold.at + ProxyLimits.answer
+            else {
                 return
             }
-            (self.hold, catalogs, texts, calmAt) = (nil, [:], [], .after(Limit.headStart))
+            (self.hold, catalogs, texts, idleResumeTime) = (nil, [:], [], .after(ProxyLimits.headStart))
             if open.epoch == hold.epoch, barrier?.isRestart != true { barrier = nil }
-            screen(within: Limit.screening)
+            screen(within: ProxyLimits.screening)
         }
         step()
     }
 
     // MARK: Surveying and resuming sessions
 
-    func wake(after pause: Duration = Limit.keeperStep) {
+    func wake(after pause: Duration = ProxyLimits.keeperStep) {
         let time = Deadline.after(pause)
         guard timer.map({ time < $0.at }) ?? true else { return }
         if let timer { worker.loop.cancel(timer.id) }
@@ -268,7 +274,7 @@ final class SessionKeeper {
         if !orders.isEmpty || barrier?.target != nil || underWay.contains(where: { $0.phase != .detached }) {
             wake()
         } else if !underWay.isEmpty {
-            wake(after: Limit.slowKeeperStep)
+            wake(after: ProxyLimits.slowKeeperStep)
         }
     }
 
@@ -276,7 +282,7 @@ final class SessionKeeper {
     /// that the survey does not slow down the busy sessions.
     private func survey() {
         let unread = kept.filter { $0.isUnsurveyed }
-        var room = Limit.readings - unread.count { $0.phase == .reading }
+        var room = ProxyLimits.readings - unread.count { $0.phase == .reading }
         for session in unread where session.phase == .relaying && session.move?.isWanted == false {
             if session.isQuiet {
                 guard room > 0 else { continue }
@@ -293,7 +299,7 @@ final class SessionKeeper {
             let tally = SessionTally(of: worker.sessions.values, forSurvey: running.order.step.isSurvey)
             let isDone =
                 switch running.order.step {
-                case .survey: tally.unread == 0 && (tally.busy == 0 || waited > Limit.answer)
+                case .survey: tally.unread == 0 && (tally.busy == 0 || waited > ProxyLimits.answer)
                 case .park: tally.unread == 0
                 case .hold: tally.busy == 0
                 case .excuse: screening == nil
@@ -313,8 +319,10 @@ final class SessionKeeper {
         let target = hold == nil ? worker.directive.target(forNewSessionsAt: now) : nil
         if barrier?.target == nil { barrier?.target = target }
         let wanted = underWay.isEmpty ? [] : worker.cancelHandler.slots.wanted
-        var running = underWay.count { $0.phase != .detached && now < $0.moving().triedAt + Limit.resumption }
-        let room = isParking || now < calmAt ? 0 : Limit.resumptions
+        var running = underWay.count {
+            $0.phase != .detached && now < $0.moving().triedAt + ProxyLimits.resumption
+        }
+        let room = isParking || now < idleResumeTime ? 0 : ProxyLimits.resumptions
         for session in underWay {
             let move = session.moving()
             let isAwaited = !session.unsent.isEmpty || move.isListener
@@ -325,7 +333,9 @@ final class SessionKeeper {
                 session.giveUp(.timeout)
             } else if let target, session.phase == .detached, now >= move.retryAt, !bars(session.session) {
                 let isWanted = move.absence?.scopes.contains(where: wanted.contains) == true
-                guard isAwaited || running < (isWanted ? Limit.hurriedResumptions : room) else { continue }
+                guard isAwaited || running < (isWanted ? ProxyLimits.hurriedResumptions : room) else {
+                    continue
+                }
                 if isAwaited, move.retryAt == .zero { move.giveUpAt = nextDeadline }
                 running += 1
                 session.resume(at: target)
@@ -339,7 +349,7 @@ final class SessionKeeper {
         let missing = kept.filter { $0.isUnderWay && $0.move?.isListener == true && $0.phase != .listening }
         if missing.count < barrier.missing.count {
             self.barrier?.missing = (missing.count, BootClock.now())
-        } else if barrier.missing.since.elapsed > Limit.listenerStall {
+        } else if barrier.missing.since.elapsed > ProxyLimits.listenerStall {
             for session in missing { session.giveUp(.notifications) }
         }
         guard missing.isEmpty else { return }
@@ -363,14 +373,14 @@ final class SessionKeeper {
     /// Asks the agent of the primary with `epoch` whether sessions of `role` from the earlier epoch `since`
     /// may continue. Concurrent calls with the same arguments share one request. `done` receives nil if the
     /// agent does not answer.
-    func ask(role: [UInt8], since: UInt64, at epoch: UInt64, _ done: @escaping (Admission?) -> Void) {
+    func ask(role: [UInt8], since: UInt64, at epoch: UInt64, _ done: @escaping (ResumePermission?) -> Void) {
         let question = ProxyQuestion(epoch: epoch, .admission(role: role.hexadecimal, since: since))
         questions[question, default: []].append(done)
         guard questions[question]?.count == 1 else { return }
         worker.ask(question) { [unowned self] answer in
-            var admission: Admission?
+            var admission: ResumePermission?
             if case .admission(let end, let verifier) = answer {
-                admission = Admission(historyEnd: end, verifier: verifier)
+                admission = ResumePermission(historyEnd: end, verifier: verifier)
             }
             for done in questions.removeValue(forKey: question) ?? [] { done(admission) }
         }
@@ -382,7 +392,7 @@ final class SessionKeeper {
         worker.counters.ended.withLock { $0[obstacle, default: 0] += 1 }
     }
 
-    func log(_ dialogue: Dialogue) {
+    func log(_ dialogue: InternalQuery) {
         guard let failure = dialogue.failures.first(where: { $0.obstacle != nil }) else { return }
         warning.log(
             "a client session can't be moved to a new primary, because the proxy's query to read or "
@@ -390,7 +400,7 @@ final class SessionKeeper {
             [("sqlstate", failure.state), ("error", failure.message)])
     }
 
-    func log(refusal: Frame) {
+    func log(refusal: ProtocolMessage) {
         warning.log(
             "a client session could not be moved to the primary, because the primary refused its login",
             [("sqlstate", refusal.field("C")), ("error", refusal.field("M"))])

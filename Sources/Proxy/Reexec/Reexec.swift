@@ -23,10 +23,10 @@ final class Reexec {
         guard let program = ProcessTable.program(getpid())?.path else {
             return Log.warning("the proxy can't find its own binary, so it was not upgraded")
         }
-        giveUpAt = BootClock.now() + Limit.reexec
+        giveUpAt = BootClock.now() + ProxyLimits.reexec
         // Run the new binary's format check on another thread, so that a hung disk cannot block the event
         // loop that serves the agent and the clients.
-        let wasTaken: Void? = try? checker.submit({ Self.understandsUs(program) }) { [self] isSo in
+        let wasTaken: Void? = try? checker.submit({ Self.canReadUpgradeState(program) }) { [self] isSo in
             if isSo { return attempt(program) }
             Log.warning(
                 "the proxy was not upgraded, because the binary on disk can't take over its open "
@@ -37,8 +37,8 @@ final class Reexec {
         if wasTaken == nil { giveUpAt = nil }
     }
 
-    private static func understandsUs(_ program: String) -> Bool {
-        let until = BootClock.now() + Limit.reexecQuestion
+    private static func canReadUpgradeState(_ program: String) -> Bool {
+        let until = BootClock.now() + ProxyLimits.reexecQuestion
         let answer = try? ChildProcess.run(program, [question], until: until)
         return answer?.exit == .status(0) && answer?.output == "\(UpgradeState.format)\n"
     }
@@ -58,12 +58,12 @@ final class Reexec {
                 server.unpack(upgradeState)
                 giveUpAt = nil
             } else if giveUpAt?.isPast == false {
-                loop.after(Limit.reexecRetry) { [self] in attempt(program) }
+                loop.after(ProxyLimits.reexecRetry) { [self] in attempt(program) }
             } else {
                 Log.warning(
                     "the upgrade of the proxy is postponed: some sessions can't be handed to the new binary")
                 giveUpAt = nil
-                loop.after(Limit.reexecPause) { [self] in begin() }
+                loop.after(ProxyLimits.reexecPause) { [self] in begin() }
             }
         }
     }

@@ -11,21 +11,21 @@ struct SessionRecord: Equatable, Sendable {
         /// The address to which the socket is connected. It may belong to a connection pooler or another
         /// proxy instead of Postgres.
         var serverAddress: SocketAddress
-        var toServer = Pipe()
-        var toClient = Pipe()
-        var cancelHold: CancelHold?
+        var toServer = RelayBuffer()
+        var toClient = RelayBuffer()
+        var cancelHold: PostCancelReplyHold?
     }
 
     var client: Int32
     /// The client's address. It is nil in a record from release 0.2, in which all clients connected directly.
     var peer: SocketAddress?
-    var arrival: Arrival?
+    var arrival: ForwardedClientOrigin?
     /// The bytes that the client has sent and that have not been answered yet. They are saved only for a
     /// session without a server.
     var received: [UInt8] = []
     var holdUntil: Deadline?
     var server: Server?
-    var followed: FollowedRecord?
+    var followed: FollowedSessionRecord?
 
     init(client: Int32) { self.client = client }
 
@@ -50,7 +50,7 @@ struct SessionRecord: Equatable, Sendable {
             if let cancelHold = server.cancelHold {
                 pairs += [
                     ("suspect_under", "\(cancelHold.epoch)"), ("cancels", "\(cancelHold.underWay)"),
-                    ("believed_from", "\(cancelHold.believedFrom.nanoseconds)"),
+                    ("believed_from", "\(cancelHold.cancelExpiresAt.nanoseconds)"),
                 ]
             }
         }
@@ -59,14 +59,15 @@ struct SessionRecord: Equatable, Sendable {
     }
 
     init?(_ text: String, _ payload: UpgradeState.Payload) {
-        let fields = Fields(text)
+        let fields = KeyValueFields(text)
         guard let client: Int32 = fields.number("client"), let received = payload.unload(fields["received"])
         else { return nil }
         (self.client, self.received, holdUntil) = (client, received, fields.instant("hold_until"))
         peer = fields["peer"].flatMap(SocketAddress.init(word:))
         if let node = fields["through"] {
             guard let epoch: UInt64 = fields.number("for_epoch"), peer != nil else { return nil }
-            arrival = Arrival(node: node, epoch: epoch, owesVerdict: fields["owes_verdict"] != nil)
+            arrival = ForwardedClientOrigin(
+                node: node, epoch: epoch, owesVerdict: fields["owes_verdict"] != nil)
         }
         guard let fd: Int32 = fields.number("server") else { return }
         guard let epoch: UInt64 = fields.number("epoch"),
@@ -79,18 +80,18 @@ struct SessionRecord: Equatable, Sendable {
             fd: fd, target: ProxyTarget(epoch: epoch, address: target), serverAddress: serverAddress)
         (server.toServer, server.toClient) = (toServer, toClient)
         if let epoch: UInt64 = fields.number("suspect_under") {
-            server.cancelHold = CancelHold(
+            server.cancelHold = PostCancelReplyHold(
                 epoch: epoch, underWay: fields.number("cancels") ?? 1,
-                believedFrom: fields.instant("believed_from") ?? .never, lastBatch: nil)
+                cancelExpiresAt: fields.instant("believed_from") ?? .never, lastBatch: nil)
         }
         self.server = server
         guard fields["client_frame"] != nil else { return }
-        guard let followed = FollowedRecord(fields, payload) else { return nil }
+        guard let followed = FollowedSessionRecord(fields, payload) else { return nil }
         self.followed = followed
     }
 
     private static func pairs(
-        of pipe: Pipe, _ name: String, _ payload: inout UpgradeState.Payload
+        of pipe: RelayBuffer, _ name: String, _ payload: inout UpgradeState.Payload
     ) -> [(String, String)] {
         var pairs: [(String, String)] = []
         if pipe.isBlocked { pairs.append((name, payload.load(pipe.pending.dropFirst(pipe.written)))) }
@@ -99,10 +100,12 @@ struct SessionRecord: Equatable, Sendable {
         return pairs
     }
 
-    private static func pipe(_ fields: Fields, _ name: String, _ payload: UpgradeState.Payload) -> Pipe? {
+    private static func pipe(_ fields: KeyValueFields, _ name: String, _ payload: UpgradeState.Payload)
+        -> RelayBuffer?
+    {
         guard let pending = payload.unload(fields[name]) else { return nil }
         let ends = fields.number("\(name)_ends") ?? 0
-        var pipe = Pipe(isBetweenCommands: fields["\(name)_ready"] != nil)
+        var pipe = RelayBuffer(isBetweenCommands: fields["\(name)_ready"] != nil)
         pipe.pending = pending
         (pipe.isEnding, pipe.hasEnded) = (ends > 0, ends > 1)
         return pipe
@@ -147,7 +150,7 @@ extension Session {
                 fd: server.fd, target: target, serverAddress: serverAddress, toServer: toServer,
                 toClient: toClient,
                 cancelHold: cancelHold)
-            record.followed = followed.map(FollowedRecord.init)
+            record.followed = followed.map(FollowedSessionRecord.init)
             unfollow()
             wantServer([])
         } else {
@@ -165,11 +168,11 @@ extension Session {
         arrival = record.arrival
         guard let packed = record.server else {
             received = record.received
-            if let holdUntil = record.holdUntil { goOnHolding(until: holdUntil) }
+            if let holdUntil = record.holdUntil { resumeHolding(until: holdUntil) }
             start()
             return examine()
         }
-        server = Endpoint(fd: packed.fd)
+        server = WatchedSocket(fd: packed.fd)
         (target, serverAddress, cancelHold) = (packed.target, packed.serverAddress, packed.cancelHold)
         (toServer, toClient) = (packed.toServer, packed.toClient)
         stage = .relaying

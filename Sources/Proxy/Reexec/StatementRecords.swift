@@ -1,6 +1,6 @@
 internal import Platform
 
-// This file serializes a session's prepared statements for a `KeptRecord`, which the proxy hands to its new
+// This file serializes a session's prepared statements for a `KeptSessionRecord`, which the proxy hands to its new
 // binary during an upgrade.
 
 extension [UInt8] {
@@ -18,7 +18,7 @@ extension [UInt8] {
     }
 }
 
-extension StatementShape {
+extension StatementTypeHashes {
     fileprivate var bytes: [UInt8] { parameters.bigEndianBytes + columns.bigEndianBytes }
 
     fileprivate init(bytes: ArraySlice<UInt8>) {
@@ -41,7 +41,7 @@ extension PreparedStatements {
             for start in stride(from: 0, through: newValue.count - 18, by: 18) {
                 let bytes = newValue[start..<start + 18]
                 records[StatementKey(value: UInt64(bigEndianBytes: bytes.prefix(8)))] = Record(
-                    shape: StatementShape(bytes: bytes.dropFirst(8)),
+                    shape: StatementTypeHashes(bytes: bytes.dropFirst(8)),
                     dialect: UInt16(bigEndianBytes: bytes.suffix(2)),
                     batch: 0)
             }
@@ -59,6 +59,6 @@ extension DormantStatement {
         guard parts.count == 4 || parts.count == 4 + Self.settings.count else { return nil }
         self.init(
             name: parts[0], text: parts[1].isEmpty ? nil : Array(parts[1].dropLast()), types: parts[2],
-            shape: StatementShape(bytes: parts[3][...]), dialect: Array(parts[4...]))
+            shape: StatementTypeHashes(bytes: parts[3][...]), dialect: Array(parts[4...]))
     }
 }

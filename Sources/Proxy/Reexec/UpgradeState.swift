@@ -15,22 +15,22 @@ struct UpgradeState {
     struct Control: Equatable {
         var listener: Int32 = -1
         var agent: Int32?
-        var book = DirectiveBook()
-        var hopSettings: HopSettings?
+        var book = DirectiveTracker()
+        var hopSettings: ProxyForwardingSettings?
     }
 
     var lock: Int32 = -1
     var control = Control()
-    var listenerGroups: [(entrance: Entrance, listeners: [Int32])] = []
-    var readDirective = DirectiveBook().directive
-    var sessions: [(entrance: Entrance, record: SessionRecord)] = []
+    var listenerGroups: [(entrance: ClientListener, listeners: [Int32])] = []
+    var readDirective = DirectiveTracker().directive
+    var sessions: [(entrance: ClientListener, record: SessionRecord)] = []
 
     var descriptors: [Int32] {
         [lock, control.listener] + [control.agent].compactMap(\.self) + listenerGroups.flatMap(\.listeners)
             + sessions.flatMap { [$0.record.client, $0.record.server?.fd].compactMap(\.self) }
     }
 
-    func listeners(at entrance: Entrance) -> [Int32]? {
+    func listeners(at entrance: ClientListener) -> [Int32]? {
         listenerGroups.first { $0.entrance == entrance }.flatMap { $0.listeners.isEmpty ? nil : $0.listeners }
     }
 
@@ -62,9 +62,10 @@ struct UpgradeState {
             Self.title, "lock \(lock)",
             "control listener=\(control.listener)\(agent) session=\(book.session) epoch=\(book.highestEpoch)"
                 + "\(clusterID) cluster=\(book.cluster)",
-            Message.directive(book.directive).text, Message.readDirective(readDirective).text,
+            ProxyControlMessage.directive(book.directive).text,
+            ProxyControlMessage.readDirective(readDirective).text,
         ]
-        if let settings = control.hopSettings { lines.append(Message.hop(settings).text) }
+        if let settings = control.hopSettings { lines.append(ProxyControlMessage.hop(settings).text) }
         lines += listenerGroups.map {
             "door \($0.entrance) \($0.listeners.map(String.init).joined(separator: " "))"
         }
@@ -72,7 +73,7 @@ struct UpgradeState {
         return Array((lines.joined(separator: "\n") + "\n\n").utf8) + payload.bytes
     }
 
-    struct Unreadable: Error, CustomStringConvertible {
+    struct UpgradeStateParseError: Error, CustomStringConvertible {
         let line: Int
         var description: String {
             "line \(line) of the state that the previous proxy process handed over can't be parsed"
@@ -81,38 +82,38 @@ struct UpgradeState {
 
     init() {}
 
-    init(_ bytes: [UInt8]) throws(Unreadable) {
+    init(_ bytes: [UInt8]) throws(UpgradeStateParseError) {
         let newline = UInt8(ascii: "\n")
         guard
             let end = zip(bytes, bytes.dropFirst()).enumerated().first(where: { $0.1 == (newline, newline) })
-        else { throw Unreadable(line: 1) }
+        else { throw UpgradeStateParseError(line: 1) }
         let payload = Payload(bytes: Array(bytes[(end.offset + 2)...]))
         let lines = bytes[..<end.offset].split(separator: newline).map { String(decoding: $0, as: UTF8.self) }
-        guard lines.first == Self.title else { throw Unreadable(line: 1) }
-        for (index, line) in lines.enumerated().dropFirst() where !take(line, payload) {
-            throw Unreadable(line: index + 1)
+        guard lines.first == Self.title else { throw UpgradeStateParseError(line: 1) }
+        for (index, line) in lines.enumerated().dropFirst() where !handle(line, payload) {
+            throw UpgradeStateParseError(line: index + 1)
         }
     }
 
-    private mutating func take(_ line: String, _ payload: Payload) -> Bool {
+    private mutating func handle(_ line: String, _ payload: Payload) -> Bool {
         let parts = line.split(separator: " ", maxSplits: 1).map(String.init)
         guard parts.count == 2 else { return false }
         let words = parts[1].split(separator: " ", maxSplits: 1).map(String.init)
         switch parts[0] {
         case "lock": lock = Int32(parts[1]) ?? -1
-        case "control": takeControl(Fields(parts[1]))
+        case "control": handleControl(KeyValueFields(parts[1]))
         case "door":
-            guard let entrance = Entrance(words[0]) else { return false }
+            guard let entrance = ClientListener(words[0]) else { return false }
             let listeners = words.count > 1 ? words[1].split(separator: " ") : []
             listenerGroups.append((entrance, listeners.compactMap { Int32($0) }))
         case "session":
-            guard words.count == 2, let entrance = Entrance(words[0]),
+            guard words.count == 2, let entrance = ClientListener(words[0]),
                 let record = SessionRecord(words[1], payload)
             else { return false }
             sessions.append((entrance, record))
         default:
-            switch Message(line) {
-            case .directive(let directive): _ = control.book.take(directive)
+            switch ProxyControlMessage(line) {
+            case .directive(let directive): _ = control.book.handle(directive)
             case .readDirective(let directive): readDirective = directive
             case .hop(let settings): control.hopSettings = settings
             default: return false
@@ -121,7 +122,7 @@ struct UpgradeState {
         return true
     }
 
-    private mutating func takeControl(_ fields: Fields) {
+    private mutating func handleControl(_ fields: KeyValueFields) {
         control.listener = fields.number("listener") ?? -1
         control.agent = fields.number("agent")
         _ = control.book.welcome(session: fields.number("session") ?? 0, cluster: fields["cluster"] ?? "")
@@ -149,7 +150,7 @@ struct UpgradeState {
         defer { close(file) }
         setenv(Self.variable, "\(file)", 1)
         for fd in descriptors { _ = fcntl(fd, F_SETFD, 0) }
-        let error = ChildProcess.become(program, [program] + CommandLine.arguments.dropFirst())
+        let error = ChildProcess.replaceProcessImage(program, [program] + CommandLine.arguments.dropFirst())
         unsetenv(Self.variable)
         closeOnExec()
         return error
@@ -174,7 +175,7 @@ struct UpgradeState {
 }
 
 /// A listening endpoint on which the proxy accepts clients: one of its TCP ports, or its Unix socket.
-enum Entrance: Hashable, CustomStringConvertible {
+enum ClientListener: Hashable, CustomStringConvertible {
     case port(ProxyPurpose)
     /// The Unix socket, which always leads to the primary and bypasses the connection pooler if there is one.
     case socket

@@ -2,7 +2,7 @@ internal import Platform
 internal import Synchronization
 
 /// The proxy's fixed timeouts and size limits. The limits that can be configured are in `ProxyOptions`.
-enum Limit {
+enum ProxyLimits {
     /// How long a client may take to send its startup packet. It equals the default of Postgres'
     /// `authentication_timeout`.
     static let startup = Duration.seconds(60)
@@ -178,7 +178,7 @@ enum Limit {
 }
 
 /// The counters that all threads of the proxy share. The `state` request on the control socket reports them.
-final class Counters: Sendable {
+final class ProxyCounters: Sendable {
     let sessions = Atomic<Int>(0)
     let held = Atomic<Int>(0)
     let accepted = Atomic<UInt64>(0)
@@ -193,7 +193,7 @@ final class Counters: Sendable {
 
 /// The numbers of bytes that one worker has relayed. Each worker has its own counters, so that threads do not
 /// contend for one cache line.
-final class Traffic: Sendable {
+final class TrafficCounters: Sendable {
     let toServer = Atomic<UInt64>(0)
     let toClient = Atomic<UInt64>(0)
 }

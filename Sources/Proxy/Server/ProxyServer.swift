@@ -11,10 +11,10 @@ public final class ProxyServer {
 
     private let options: ProxyOptions
     private let loop: EventLoop
-    private let counters = Counters()
+    private let counters = ProxyCounters()
     private let lock: FileLock
     private let sessionLimit: Int
-    private var listenerGroups: [Entrance: ListenerGroup] = [:]
+    private var listenerGroups: [ClientListener: ListenerGroup] = [:]
     private var control: ControlSocket?
     private let cancelHandler: CancelHandler
     private var unixListener: UnixListener?
@@ -27,9 +27,9 @@ public final class ProxyServer {
     /// clients.
     private struct ListenerGroup {
         var listeners: [Int32] = []
-        var workers: [(worker: Worker, thread: Thread)] = []
+        var workers: [(worker: RelayWorker, thread: Thread)] = []
         var nextWorker = 0
-        var directive = DirectiveBook().directive
+        var directive = DirectiveTracker().directive
     }
 
     /// Returns the path of the control socket in the given runtime directory.
@@ -49,7 +49,7 @@ public final class ProxyServer {
         do {
             let path = options.runtimeDirectory + "/proxy.lock"
             lock = try upgradeState.map { FileLock(fd: $0.lock, path: path) } ?? Files.lock(path)
-        } catch let held as FileLock.Held {
+        } catch let held as FileLock.AlreadyLockedError {
             throw Failure("another matriarch-proxy is already running: \(held)")
         }
         sessionLimit = Self.raiseDescriptorLimit()
@@ -77,7 +77,7 @@ public final class ProxyServer {
                 for listener in group.listeners { try watch(listener, entrance) }
             }
             openSocket(upgradeState?.listeners(at: .socket)?.first)
-            if let upgradeState { goOn(upgradeState) }
+            if let upgradeState { resumeAfterReexec(upgradeState) }
         } catch {
             stop()
             throw error
@@ -99,28 +99,28 @@ public final class ProxyServer {
             socketWarning.log(
                 "cannot create the Unix socket for clients yet; the proxy will try again",
                 [("error", "\(error)")])
-            loop.after(Limit.socketRetry) { [weak self] in self?.openSocket() }
+            loop.after(ProxyLimits.socketRetry) { [weak self] in self?.openSocket() }
         }
     }
 
-    private func startWorkers(for entrance: Entrance) throws {
+    private func startWorkers(for entrance: ClientListener) throws {
         // Workers need the actual port number to reach the other proxies, which all listen on the same port.
         var options = options
         options.ports[.writes] = port(for: .writes)
         if entrance == .socket { options.poolerPort = nil }
         let purpose = entrance.purpose
         for number in 1...(entrance == .port(.writes) ? options.threads : 1) {
-            let worker = try Worker(
+            let worker = try RelayWorker(
                 at: entrance, options: options, counters: counters, cancelHandler: cancelHandler)
             let name = entrance == .socket ? "socket" : "\(purpose) \(number)"
-            let thread = try Thread.start(name: name, stackBytes: Limit.workerStackBytes) {
+            let thread = try Thread.start(name: name, stackBytes: ProxyLimits.workerStackBytes) {
                 worker.loop.run()
             }
             listenerGroups[entrance]?.workers.append((worker, thread))
         }
     }
 
-    private var workers: [Worker] { listenerGroups.values.flatMap(\.workers).map(\.worker) }
+    private var workers: [RelayWorker] { listenerGroups.values.flatMap(\.workers).map(\.worker) }
     private var listeners: [Int32] { listenerGroups.values.flatMap(\.listeners) }
 
     /// Returns the port on which the proxy actually listens for `purpose`, or nil if there is none. It
@@ -140,7 +140,7 @@ public final class ProxyServer {
         control?.stop()
         for worker in workers { worker.stop() }
         for (_, thread) in listenerGroups.values.flatMap(\.workers) { thread.join() }
-        for worker in workers { worker.loop.dropWhatWaits() }
+        for worker in workers { worker.loop.discardPendingWork() }
         cancelHandler.workers = []
         listenerGroups = [:]
     }
@@ -168,22 +168,22 @@ public final class ProxyServer {
     /// - Returns: the number of sessions that the new limit allows, at two descriptors per session.
     private static func raiseDescriptorLimit() -> Int {
         let descriptors = min(ProcessUsage.raiseDescriptorLimit() ?? 1024, 1 << 20)
-        return max(1, (descriptors - Limit.spareDescriptors) / 2)
+        return max(1, (descriptors - ProxyLimits.spareDescriptors) / 2)
     }
 
     // MARK: Accepting
 
-    private func watch(_ listener: Int32, _ entrance: Entrance) throws(SystemError) {
+    private func watch(_ listener: Int32, _ entrance: ClientListener) throws(SystemError) {
         // Accepted sockets inherit the keepalive settings of the listener, which saves four system calls per
         // connection.
-        if entrance != .socket { try Sockets.setKeepalive(listener, seconds: Limit.keepaliveSeconds) }
+        if entrance != .socket { try Sockets.setKeepalive(listener, seconds: ProxyLimits.keepaliveSeconds) }
         try loop.watch(listener, .read) { [unowned self] _ in accept(listener, entrance) }
     }
 
-    private func accept(_ listener: Int32, _ entrance: Entrance) {
+    private func accept(_ listener: Int32, _ entrance: ClientListener) {
         // Accept nothing while a re-exec is being prepared. The listener may have become ready in the same
         // turn of the event loop in which the preparation began.
-        for _ in 0..<(isPacking ? 0 : Limit.acceptBatch) {
+        for _ in 0..<(isPacking ? 0 : ProxyLimits.acceptBatch) {
             if counters.sessions.load(ordering: .relaxed) >= sessionLimit {
                 return pause(
                     "\(sessionLimit) sessions are open, and the proxy's open file limit allows no more")
@@ -197,7 +197,7 @@ public final class ProxyServer {
         }
     }
 
-    private func handOver(_ client: Int32, from peer: SocketAddress?, _ entrance: Entrance) {
+    private func handOver(_ client: Int32, from peer: SocketAddress?, _ entrance: ClientListener) {
         guard var group = listenerGroups[entrance] else { return }
         counters.sessions.add(1, ordering: .relaxed)
         counters.accepted.add(1, ordering: .relaxed)
@@ -215,7 +215,7 @@ public final class ProxyServer {
         if isPaused { return }
         isPaused = true
         watchListeners()
-        loop.after(Limit.acceptPause) { [weak self] in
+        loop.after(ProxyLimits.acceptPause) { [weak self] in
             self?.isPaused = false
             self?.watchListeners()
         }
@@ -229,7 +229,7 @@ public final class ProxyServer {
 // MARK: Re-exec
 
 extension ProxyServer {
-    private var served: [(entrance: Entrance, worker: Worker)] {
+    private var served: [(entrance: ClientListener, worker: RelayWorker)] {
         listenerGroups.flatMap { entrance, group in group.workers.map { (entrance, $0.worker) } }
     }
 
@@ -242,8 +242,10 @@ extension ProxyServer {
         let served = served
         isPacking = true
         watchListeners()
-        loop.after(Limit.settling) { [self] in
-            FanIn<Bool>.run(served.count, on: loop, { served[$0].worker.askWhetherPackable($1) }) {
+        loop.after(ProxyLimits.settling) { [self] in
+            WorkerAnswerCollector<Bool>.run(
+                served.count, on: loop, { served[$0].worker.askWhetherPackable($1) }
+            ) {
                 [self] in
                 if $0.allSatisfy(\.self) { return packAll(served, done) }
                 unpack(UpgradeState())
@@ -253,10 +255,10 @@ extension ProxyServer {
     }
 
     private func packAll(
-        _ served: [(entrance: Entrance, worker: Worker)], _ done: @escaping (UpgradeState?) -> Void
+        _ served: [(entrance: ClientListener, worker: RelayWorker)], _ done: @escaping (UpgradeState?) -> Void
     ) {
         cancelHandler.areSessionsPacked = true
-        FanIn<[SessionRecord]?>.run(served.count, on: loop, { served[$0].worker.pack($1) }) {
+        WorkerAnswerCollector<[SessionRecord]?>.run(served.count, on: loop, { served[$0].worker.pack($1) }) {
             [self] packed in
             var upgradeState = UpgradeState()
             (upgradeState.lock, upgradeState.control) = (
@@ -293,45 +295,46 @@ extension ProxyServer {
 
     /// Restores the proxy's state after a re-exec. The directives are applied before the sessions are
     /// restored, because a worker terminates any session whose server is not the target of the current route.
-    private func goOn(_ upgradeState: UpgradeState) {
-        take(upgradeState.control.hopSettings)
-        take(upgradeState.control.book.directive, for: .writes)
-        take(upgradeState.readDirective, for: .reads)
+    private func resumeAfterReexec(_ upgradeState: UpgradeState) {
+        handle(upgradeState.control.hopSettings)
+        handle(upgradeState.control.book.directive, for: .writes)
+        handle(upgradeState.readDirective, for: .reads)
         counters.sessions.store(upgradeState.sessions.count, ordering: .relaxed)
         unpack(upgradeState)
     }
 }
 
 extension ProxyServer: ControlSocketDelegate {
-    func take(_ directive: ProxyDirective, for purpose: ProxyPurpose) {
+    func handle(_ directive: ProxyDirective, for purpose: ProxyPurpose) {
         for entrance in listenerGroups.keys where entrance.purpose == purpose {
             listenerGroups[entrance]?.directive = directive
-            for (worker, _) in listenerGroups[entrance]?.workers ?? [] { worker.take(directive) }
+            for (worker, _) in listenerGroups[entrance]?.workers ?? [] { worker.handle(directive) }
         }
         guard purpose == .writes else { return }
         for (worker, _) in listenerGroups[.port(.reads)]?.workers ?? [] { worker.notePrimary(directive) }
     }
 
-    func take(hasAgent: Bool) {
+    func handle(hasAgent: Bool) {
         counters.agentSeenAt.store(hasAgent ? .never : BootClock.now(), ordering: .relaxed)
     }
 
-    func take(_ settings: HopSettings?) {
-        for worker in workers { worker.take(settings) }
+    func handle(_ settings: ProxyForwardingSettings?) {
+        for worker in workers { worker.handle(settings) }
     }
 
     func listClients(_ done: @escaping ([ProxiedClient]) -> Void) {
         let workers = workers
-        FanIn<[ProxiedClient]>.run(workers.count, on: loop, { workers[$0].listClients($1) }) {
+        WorkerAnswerCollector<[ProxiedClient]>.run(workers.count, on: loop, { workers[$0].listClients($1) }) {
             done(Array($0.joined()))
         }
     }
 
-    func take(_ order: SessionOrder, _ done: @escaping (SessionTally) -> Void) {
+    func handle(_ order: ProxySessionCommand, _ done: @escaping (SessionTally) -> Void) {
         let workers = workers.filter { $0.purpose == .writes }
         guard !workers.isEmpty else { return done(SessionTally()) }
         if let slots = order.slots { cancelHandler.slots.share(slots) }
-        FanIn<SessionTally>.run(workers.count, on: loop, { workers[$0].take(order, $1) }) { tallies in
+        WorkerAnswerCollector<SessionTally>.run(workers.count, on: loop, { workers[$0].handle(order, $1) }) {
+            tallies in
             done(tallies.reduce(into: SessionTally()) { $0.add($1) })
         }
     }

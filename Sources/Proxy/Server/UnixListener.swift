@@ -18,7 +18,7 @@ struct UnixListener {
             listener = inherited
             return
         }
-        if Sockets.answers(path) { throw SystemError(call: "bind", code: EADDRINUSE, detail: path) }
+        if Sockets.hasListener(path) { throw SystemError(call: "bind", code: EADDRINUSE, detail: path) }
         // Every user may connect, as to Postgres's own socket. The primary decides who may log in.
         listener = try Sockets.listen(on: .unix(path), mode: 0o777)
     }

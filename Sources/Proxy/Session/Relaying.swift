@@ -4,9 +4,9 @@ internal import Synchronization
 
 /// The buffer and state for one direction of a session: client to server, or server to client. Bytes are read
 /// from a *source* socket and written to a *sink* socket.
-struct Pipe: Equatable, Sendable {
+struct RelayBuffer: Equatable, Sendable {
     /// The bytes that were read from the source but could not be written to the sink yet. The source is
-    /// normally not read while any bytes are pending, which limits them to about `Limit.chunkBytes`.
+    /// normally not read while any bytes are pending, which limits them to about `ProxyLimits.chunkBytes`.
     var pending: [UInt8] = []
     /// The number of bytes at the start of `pending` that have been written already.
     var written = 0
@@ -23,7 +23,7 @@ struct Pipe: Equatable, Sendable {
     var streak = 0
     /// Whether reading is paused briefly, so that the data of a bulk transfer accumulates in the kernel.
     /// Forwarding each piece as it arrives would cost two wake-ups for every 8 kB.
-    var isResting = false
+    var isReadPaused = false
 
     init(isBetweenCommands: Bool = false) { self.isBetweenCommands = isBetweenCommands }
 
@@ -59,11 +59,13 @@ struct Pipe: Equatable, Sendable {
 
     mutating func noteRead(of length: Int) {
         streak += length
-        isResting = streak > Limit.bulkBytes && (Limit.bulkPieceBytes..<Limit.chunkBytes).contains(length)
+        isReadPaused =
+            streak > ProxyLimits.bulkBytes
+            && (ProxyLimits.bulkPieceBytes..<ProxyLimits.chunkBytes).contains(length)
     }
 
     /// Resets the detection of bulk transfers. It is called when data arrives in the opposite direction.
-    mutating func endStreak() { (streak, isResting) = (0, false) }
+    mutating func endStreak() { (streak, isReadPaused) = (0, false) }
 
     /// Writes as many of the bytes as the sink accepts without blocking, and keeps the rest in `pending`.
     mutating func write(_ bytes: UnsafeRawBufferPointer, to sink: Int32) -> Outcome {
@@ -126,11 +128,11 @@ extension Session {
     /// That is allowed only while the client has sent one unencrypted startup packet and nothing more. The
     /// server may have acted on any later bytes. And a server that closes the connection after a direct TLS
     /// handshake may simply not support direct TLS.
-    var isGreeting: Bool { packet == .session && received.count == packetLength }
+    var canResendStartup: Bool { packet == .session && received.count == packetLength }
 
     /// Starts to relay in both directions. The saved bytes of the client are discarded, so the session can no
     /// longer be retried on another server.
-    func startTalking() {
+    func commitToServer() {
         // Follow the session, that is, parse its messages. If the session goes to a pooler or to another
         // proxy, the proxy on the server's machine does that instead, unless this proxy must keep the session
         // across a switchover.
@@ -149,7 +151,7 @@ extension Session {
         var byte: UInt8 = 0
         switch recv(server.fd, &byte, 1, Int32(MSG_PEEK)) {
         case 1:
-            startTalking()
+            commitToServer()
             relayServer([.read, .write])
         case -1 where errno == EAGAIN || errno == EINTR: relayServer(.write)
         default: closedWithoutReply()
@@ -167,10 +169,10 @@ extension Session {
 
     // MARK: Talking
 
-    func relayClient(_ ready: Readiness) {
+    func relayClient(_ ready: IOReadiness) {
         if let followed { return followed.clientReady(ready) }
         guard let server else { return }
-        var outcome = Pipe.Outcome.goOn
+        var outcome = RelayBuffer.Outcome.goOn
         if ready.contains(.write), toClient.isBlocked { outcome = toClient.flush(to: client.fd) }
         if outcome == .goOn, ready.contains(.read), client.interest.contains(.read) {
             toClient.endStreak()
@@ -186,10 +188,10 @@ extension Session {
         settle(outcome)
     }
 
-    func relayServer(_ ready: Readiness) {
+    func relayServer(_ ready: IOReadiness) {
         if let followed { return followed.serverReady(ready) }
         guard let server else { return }
-        var outcome = Pipe.Outcome.goOn
+        var outcome = RelayBuffer.Outcome.goOn
         if ready.contains(.write), toServer.isBlocked { outcome = toServer.flush(to: server.fd) }
         if outcome == .goOn, ready.contains(.read), server.interest.contains(.read) {
             toServer.endStreak()
@@ -210,19 +212,19 @@ extension Session {
     /// Ends the session if one side is gone, and otherwise chooses the socket events to wait for. A side is
     /// read only when all its earlier bytes have been forwarded, so a slow reader slows down its sender
     /// instead of filling the proxy's memory.
-    private func settle(_ outcome: Pipe.Outcome) {
+    private func settle(_ outcome: RelayBuffer.Outcome) {
         if outcome == .broken || toClient.hasEnded { return conclude(outcome) }
         wantClient(Self.interest(reading: toServer, writing: toClient))
         wantServer(Self.interest(reading: toClient, writing: toServer))
-        if toServer.isResting || toClient.isResting { endRestSoon() }
+        if toServer.isReadPaused || toClient.isReadPaused { scheduleReadResume() }
     }
 
-    /// Starts the timer that resumes reading after a bulk transfer was paused (see `Pipe.isResting`).
-    func endRestSoon() {
+    /// Starts the timer that resumes reading after a bulk transfer was paused (see `RelayBuffer.isReadPaused`).
+    func scheduleReadResume() {
         guard restTimer == nil else { return }
-        restTimer = worker.loop.after(Limit.rest) { [weak self] in
+        restTimer = worker.loop.after(ProxyLimits.rest) { [weak self] in
             guard let self else { return }
-            (restTimer, toServer.isResting, toClient.isResting) = (nil, false, false)
+            (restTimer, toServer.isReadPaused, toClient.isReadPaused) = (nil, false, false)
             if let followed { return followed.watch() }
             if stage == .relaying, server != nil { settle(.goOn) }
         }
@@ -230,15 +232,15 @@ extension Session {
 
     /// Ends the session after a connection has failed or the server has closed. The proxy does not wait
     /// indefinitely for the client to close too, because an idle client may not notice for hours.
-    private func conclude(_ outcome: Pipe.Outcome) {
+    private func conclude(_ outcome: RelayBuffer.Outcome) {
         if stage == .greeting { return closedWithoutReply() }
         if outcome == .broken || toServer.hasEnded { return end() }
         leave()
     }
 
-    static func interest(reading source: Pipe, writing sink: Pipe) -> Interest {
-        var interest: Interest = []
-        if !source.isEnding, !source.isBlocked, !source.isResting { interest.insert(.read) }
+    static func interest(reading source: RelayBuffer, writing sink: RelayBuffer) -> IOInterest {
+        var interest: IOInterest = []
+        if !source.isEnding, !source.isBlocked, !source.isReadPaused { interest.insert(.read) }
         if sink.isBlocked, !sink.isHeld { interest.insert(.write) }
         return interest
     }

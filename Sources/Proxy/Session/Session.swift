@@ -3,11 +3,11 @@ internal import Platform
 internal import Synchronization
 
 /// One socket of a session, and the events for which the event loop watches that socket.
-struct Endpoint {
+struct WatchedSocket {
     let fd: Int32
     /// The events to wait for. If the set is empty, the socket is removed from the event loop altogether,
     /// because epoll would otherwise keep reporting a closed peer.
-    var interest: Interest = []
+    var interest: IOInterest = []
 }
 
 /// One client's connection to the proxy, from accept to close. The session reads the startup packet, waits
@@ -34,7 +34,7 @@ final class Session {
         /// This proxy is sending the client's address to the proxy on the server's machine.
         case introducing
         /// The client is another proxy. This proxy has sent it a nonce, and is waiting for its signed
-        /// `HopHeader`.
+        /// `ForwardedClientHeader`.
         case challenged(nonce: [UInt8])
         /// The proxy has sent an SSLRequest to the server, and is waiting for the one-byte answer.
         case negotiating
@@ -53,23 +53,23 @@ final class Session {
         case detached
         /// The client will be refused. The proxy first completes the negotiation of encryption, so that the
         /// client can read the error message.
-        case refusing(Refusal)
+        case refusing(FatalClientError)
         /// The session is closing. The proxy sends the client its last bytes, and discards its input until it
         /// disconnects.
         case leaving
     }
 
     let id: UInt64
-    unowned let worker: Worker
-    var client: Endpoint
+    unowned let worker: RelayWorker
+    var client: WatchedSocket
     /// The client's real address, even if another proxy forwarded the client. It is nil if the client
     /// disconnected before the address could be read.
     var peer: SocketAddress?
-    var arrival: Arrival?
-    var server: Endpoint?
-    var leg = Leg.direct
-    var introduction: Introduction?
-    var login: LoginWatch?
+    var arrival: ForwardedClientOrigin?
+    var server: WatchedSocket?
+    var leg = ServerConnectionPath.direct
+    var introduction: ForwardingHandshake?
+    var login: LoginFailureDetector?
     var stage = Stage.startup
     /// `target` is the Postgres server to which the session is routed. `serverAddress` is the address of the
     /// actual connection, which may be that of a pooler or of another proxy.
@@ -86,10 +86,10 @@ final class Session {
     var silentTarget: ProxyTarget?
     /// The client's requests for encryption (SSL or GSS) that the proxy has already answered.
     var answeredRequests: [StartupPacket.Kind] = []
-    var toServer = Pipe()
-    var toClient = Pipe()
+    var toServer = RelayBuffer()
+    var toClient = RelayBuffer()
     var restTimer: TimerID?
-    var cancelHold: CancelHold?
+    var cancelHold: PostCancelReplyHold?
     /// The active holds (`ReplyHold`) that delay this session's replies. Each entry maps the hold's ID to the
     /// epoch (election term) of the primary that the hold is for.
     var holds: [UInt64: UInt64] = [:]
@@ -109,20 +109,20 @@ final class Session {
     var cancelDestination: ServerConnection?
     /// The object that parses and relays the session's protocol messages; nil while the proxy does not read
     /// them.
-    var followed: FollowedSession?
-    /// This connection's entry in `UnreadConnections`. It is set while the connection's first packet inside
+    var followed: ProtocolAwareSession?
+    /// This connection's entry in `UnreadTLSConnectionCounter`. It is set while the connection's first packet inside
     /// TLS is unread, and so might cancel a statement that the proxy is holding back during a switchover.
-    var unread: UnreadConnections.Entry?
+    var unread: UnreadTLSConnectionCounter.CountedConnection?
     /// These two apply to a new client that arrives while sessions are moving to a new primary. `slot` is the
     /// connection slot lent to the client. `clearedScopes` are the connection limits (of the server, a role
     /// or a database) under which the client no longer has to wait for a slot.
-    var slot: ConnectionSlots.Loan?
-    var clearedScopes: [ConnectionSlots.Scope] = []
+    var slot: ConnectionSlots.SpareSlotGrant?
+    var clearedScopes: [ConnectionSlots.ConnectionLimitScope] = []
     /// The TLS state for the client's connection, for the server's connection, and for the login in progress.
     /// All three are nil unless the proxy terminates TLS.
-    var clientTLS: TLSLeg?
-    var serverTLS: TLSLeg?
-    var greeting: TLSGreeting?
+    var clientTLS: ProxyTLSConnection?
+    var serverTLS: ProxyTLSConnection?
+    var greeting: ClientTLSStartup?
     /// Whether the client started directly with a TLS handshake, and the proxy has inserted an SSLRequest at
     /// the start of `received` to treat it like other clients.
     var isDirectTLS = false
@@ -146,26 +146,26 @@ final class Session {
         default: false
         }
     }
-    var isUnanswered: Bool {
-        Sockets.isUnanswered(client.fd, seconds: Limit.keepaliveSeconds)
+    var hasUnresponsivePeer: Bool {
+        Sockets.isUnanswered(client.fd, seconds: ProxyLimits.keepaliveSeconds)
             || server.map { Sockets.isUnanswered($0.fd, seconds: worker.directive.serverSilenceSeconds) }
                 == true
     }
 
-    init(id: UInt64, client: Int32, peer: SocketAddress?, worker: Worker) {
+    init(id: UInt64, client: Int32, peer: SocketAddress?, worker: RelayWorker) {
         self.id = id
         self.peer = peer
-        self.client = Endpoint(fd: client)
+        self.client = WatchedSocket(fd: client)
         self.worker = worker
     }
 
     func start() {
         awaitStartup()
-        if received.count < Limit.handshakeBytes { wantClient(.read) }
+        if received.count < ProxyLimits.handshakeBytes { wantClient(.read) }
     }
 
     func awaitStartup() {
-        setTimer(.after(Limit.startup)) { session in
+        setTimer(.after(ProxyLimits.startup)) { session in
             session.worker.count(.silent)
             session.end()
         }
@@ -199,7 +199,7 @@ final class Session {
         switch stage {
         case .relaying:
             worker.counters.cut.add(1, ordering: .relaxed)
-            sayFarewell()
+            sendTerminationError()
             end()
             return true
         case .connecting, .introducing, .negotiating, .handshaking, .greeting:
@@ -220,19 +220,19 @@ final class Session {
     /// Sends the client an error that says why its session ends, in a session whose messages the proxy does
     /// not parse. The error is sent only between two commands. At any other time the client would read it as
     /// a part of the server's reply.
-    private func sayFarewell() {
+    private func sendTerminationError() {
         guard toClient.isBetweenCommands, !toClient.isBlocked else { return }
-        _ = try? Sockets.write(client.fd, Refusal.cut.bytes)
+        _ = try? Sockets.write(client.fd, FatalClientError.cut.bytes)
     }
 
     // MARK: The client
 
-    private func clientReady(_ ready: Readiness) {
+    private func clientReady(_ ready: IOReadiness) {
         if let followed { return followed.clientReady(ready) }
         switch stage {
         case .relaying: relayClient(ready)
         case .greeting:
-            startTalking()
+            commitToServer()
             relayClient(ready)
         case .leaving: linger(ready)
         // Stop watching the client's socket, because a client may disconnect as soon as it has sent its
@@ -246,7 +246,7 @@ final class Session {
 
     private func readHandshake() {
         let room = UnsafeMutableRawBufferPointer(
-            rebasing: worker.buffer[..<(Limit.handshakeBytes - received.count)])
+            rebasing: worker.buffer[..<(ProxyLimits.handshakeBytes - received.count)])
         switch try? Sockets.read(client.fd, into: room) {
         case .bytes(let count): received += room[..<count]
         case .wouldBlock: return
@@ -257,7 +257,7 @@ final class Session {
             return end()
         case nil: return end()
         }
-        if received.count >= Limit.handshakeBytes { wantClient([]) }
+        if received.count >= ProxyLimits.handshakeBytes { wantClient([]) }
         examine()
     }
 
@@ -324,7 +324,7 @@ final class Session {
 
     // MARK: The server
 
-    private func serverReady(_ ready: Readiness) {
+    private func serverReady(_ ready: IOReadiness) {
         switch stage {
         case .connecting:
             guard let server else { return }
@@ -333,7 +333,7 @@ final class Session {
                 return connectFailed("\(error)")
             }
             if leg == .hop { return askForHop() }
-            if leg == .direct, mustKeepAddress { return connectAnew() }
+            if leg == .direct, mustKeepAddress { return reconnectToServer() }
             if arrival == nil { worker.connectSucceeded() }
             acceptArrival()
             introduceClient()
@@ -378,7 +378,7 @@ final class Session {
             return serverLost()
         }
         stage = .negotiating
-        setTimer(.after(Limit.connect)) { $0.serverLost() }
+        setTimer(.after(ProxyLimits.connect)) { $0.serverLost() }
         wantServer(.read)
     }
 
@@ -393,9 +393,11 @@ final class Session {
     }
 
     private func answered(_ byte: UInt8) {
-        if packet.isCancel { return byte == UInt8(ascii: "S") ? shakeHands() : signal() }
+        if packet.isCancel { return byte == UInt8(ascii: "S") ? startServerHandshake() : signal() }
         let needsTLS = followed != nil || greeting != nil
-        if byte == UInt8(ascii: "S"), needsTLS || worker.tls.terminates(self) { return shakeHands() }
+        if byte == UInt8(ascii: "S"), needsTLS || worker.tls.terminates(self) {
+            return startServerHandshake()
+        }
         if byte == UInt8(ascii: "N") { worker.tls.noteServerWithoutTLS() }
         if needsTLS { return refuse(.withoutTLS) }
         if isDirectTLS { return passTLSThrough() }
@@ -424,19 +426,19 @@ final class Session {
         if isPooled || leg == .hop {
             if worker.primaryRoute?.keepsSessions == true { gate?.step = .watching } else { gate = nil }
         } else {
-            login = LoginWatch(isEncrypted: gate != nil)
+            login = LoginFailureDetector(isEncrypted: gate != nil)
         }
-        beginTalk()
+        enterRelayingStage()
         toServer.pending = sent == 0 ? received : Array(received[sent...])
-        if isGreeting { stage = .greeting } else { startTalking() }
+        if canResendStartup { stage = .greeting } else { commitToServer() }
         if gate != nil { gateClientBytes() }
         relayServer(.write)
     }
 
-    func beginTalk() {
+    func enterRelayingStage() {
         release()
         setTimer(nil)
-        (toServer, stage) = (Pipe(), .relaying)
+        (toServer, stage) = (RelayBuffer(), .relaying)
     }
 
     func closeServer() {
@@ -453,13 +455,13 @@ final class Session {
 
     // MARK: The loop
 
-    func wantClient(_ interest: Interest) {
+    func wantClient(_ interest: IOInterest) {
         // For most packets the events do not change. Returning early avoids allocating the handler closure.
         if client.interest == interest { return }
         if !worker.watch(&client, interest, { [unowned self] ready in clientReady(ready) }) { endSoon() }
     }
 
-    func wantServer(_ interest: Interest) {
+    func wantServer(_ interest: IOInterest) {
         guard var endpoint = server, endpoint.interest != interest else { return }
         if !worker.watch(&endpoint, interest, { [unowned self] ready in serverReady(ready) }) { endSoon() }
         server = endpoint

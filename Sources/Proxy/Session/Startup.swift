@@ -12,7 +12,7 @@ struct StartupPacket: Equatable {
         case cancel(CancelRequest)
         /// Another proxy asks this proxy to hold back the primary's replies while a possible cancel request
         /// is delivered.
-        case hold(HoldRequest)
+        case hold(ReplyHoldRequest)
         /// Another proxy has a cancel request for a session that may have moved to a new primary, and asks
         /// for that session's current cancel key.
         case keyLookup
@@ -34,7 +34,7 @@ struct StartupPacket: Equatable {
     }
 
     /// The result of parsing the bytes that a client has sent so far.
-    enum Parsed: Equatable {
+    enum ParseResult: Equatable {
         case incomplete
         case packet(StartupPacket)
         case invalid(String)
@@ -56,7 +56,7 @@ struct StartupPacket: Equatable {
     ///
     /// - Parameter answered: the requests for encryption that the proxy has already answered. Repeating one
     ///   of them is invalid.
-    static func parse(_ bytes: [UInt8], answered: [Kind] = []) -> Parsed {
+    static func parse(_ bytes: [UInt8], answered: [Kind] = []) -> ParseResult {
         if bytes.first == tlsHandshake { return .packet(StartupPacket(kind: .tls, length: bytes.count)) }
         guard bytes.count >= 4 else { return .incomplete }
         let length = Int(uint32(bytes, at: 0))
@@ -67,8 +67,8 @@ struct StartupPacket: Equatable {
         if isRequest, length != 8 { return .invalid("invalid length of encryption request") }
         let isCancel = CancelRequest.codes.contains(code)
         if isCancel, length < CancelRequest.shortest { return .invalid("invalid length of cancel request") }
-        let isHold = code == HoldRequest.code && length == HoldRequest.length
-        let isHop = code == HopRequest.code && length == HopRequest.length
+        let isHold = code == ReplyHoldRequest.code && length == ReplyHoldRequest.length
+        let isHop = code == ForwardingRequest.code && length == ForwardingRequest.length
         if !isRequest, !isCancel, !isHold, !isHop, code >> 16 != 3 {
             return .invalid("unsupported frontend protocol \(code >> 16).\(code & 0xFFFF)")
         }
@@ -86,7 +86,7 @@ struct StartupPacket: Equatable {
         if isHold {
             let long = { UInt64(uint32(bytes, at: $0)) << 32 | UInt64(uint32(bytes, at: $0 + 4)) }
             return .packet(
-                StartupPacket(kind: .hold(HoldRequest(epoch: long(8), mark: long(16))), length: length))
+                StartupPacket(kind: .hold(ReplyHoldRequest(epoch: long(8), mark: long(16))), length: length))
         }
         if code == CancelRequest.lookupCode {
             return .packet(StartupPacket(kind: .keyLookup, length: length))
@@ -184,7 +184,7 @@ struct CancelRequest: Equatable {
 
 /// An error with which the proxy refuses a client or terminates its session. It is sent as a FATAL
 /// ErrorResponse, like an error from Postgres.
-struct Refusal: Error, Equatable {
+struct FatalClientError: Error, Equatable {
     /// The reason under which the refusal is counted; nil if the error terminates a session that was already
     /// established.
     let kind: RefusalKind?
@@ -194,40 +194,42 @@ struct Refusal: Error, Equatable {
 
     /// Returns the error for a client for which no server is available. Clients and connection pools treat
     /// its SQLSTATE, 57P03, as "try again".
-    static func nowhere(_ purpose: ProxyPurpose, _ reason: String, kind: RefusalKind = .noServer) -> Refusal {
+    static func nowhere(_ purpose: ProxyPurpose, _ reason: String, kind: RefusalKind = .noServer)
+        -> FatalClientError
+    {
         let (what, next) =
             switch purpose {
             case .writes: ("writable primary", "the new primary")
             case .reads: ("member to read from", "a readable member")
             }
-        return Refusal(
+        return FatalClientError(
             kind: kind, state: "57P03", message: "the cluster has no \(what) at the moment: \(reason)",
-            hint: StandingHold(rawValue: reason) == .lasting
+            hint: SpecialHoldReason(rawValue: reason) == .lasting
                 ? "For read-only queries, connect to the read port (5434 by default)."
                 : "Try again; the connection goes to \(next) as soon as there is one.")
     }
 
     /// The error that terminates a session when the primary changes. Its SQLSTATE, 57P01, is the one that
     /// Postgres sends when it shuts down.
-    static let cut = Refusal(
+    static let cut = FatalClientError(
         kind: nil, state: "57P01",
         message: "terminating connection because the cluster's primary has changed",
         hint: "Reconnect. If a statement was running, it may or may not have taken effect.")
 
-    static let unreplicated = Refusal(
+    static let unreplicated = FatalClientError(
         kind: nil, state: cut.state,
         message: "terminating connection because a commit may not have reached the synchronous standbys",
         hint: "A cancel request ended the commit's wait for them. Reconnect, and check whether the last "
             + "statement took effect.")
 
-    static let replication = Refusal(
+    static let replication = FatalClientError(
         kind: .replication, state: "0A000",
         message:
             "replication connections, and sessions of the replication role, are not relayed by the proxy",
         hint: "Connect directly to the member's Postgres port, not through the proxy.")
 
-    static func protocolViolation(_ what: String) -> Refusal {
-        Refusal(kind: .malformed, state: "08P01", message: what, hint: nil)
+    static func protocolViolation(_ what: String) -> FatalClientError {
+        FatalClientError(kind: .malformed, state: "08P01", message: what, hint: nil)
     }
 
     var bytes: [UInt8] {

@@ -22,7 +22,7 @@ extension Session {
             return hold()
         }
         if !asProbe, let certificate = worker.tls.freshCertificate(of: target, for: self) {
-            return greet(showing: certificate)
+            return startClientHandshake(showing: certificate)
         }
         if followed == nil, let startup = packet == .session ? received : greeting?.login,
             !worker.keeper.admits(self, with: startup)
@@ -51,16 +51,16 @@ extension Session {
     }
 
     func awaitConnection(_ fd: Int32) throws(SystemError) {
-        server = Endpoint(fd: fd)
+        server = WatchedSocket(fd: fd)
         try Sockets.setKeepalive(fd, seconds: worker.directive.serverSilenceSeconds)
         stage = .connecting
-        let limit = BootClock.now() + Limit.connect
+        let limit = BootClock.now() + ProxyLimits.connect
         setTimer(min(limit, holdUntil ?? .never)) { session in
             // The client's time to wait ran out before the connect timeout. That is no failure of the server,
             // so it must not overwrite the last recorded connection error.
             if !limit.isPast { return session.giveUpHolding() }
             let address = session.serverAddress.map { "\($0)" } ?? ""
-            let text = "\(address): no answer within \(Limit.connect.wholeSeconds) s"
+            let text = "\(address): no answer within \(ProxyLimits.connect.wholeSeconds) s"
             session.connectFailed("\(SystemError(call: "connect", code: ETIMEDOUT, detail: text))")
         }
         wantServer(.write)
@@ -86,8 +86,8 @@ extension Session {
         // may need it.
         if slot != nil, kept == nil { (slot, clearedScopes) = (nil, []) }
         if arrival != nil { return decline("the primary has changed") }
-        if worker.holdReason == StandingHold.lasting.rawValue {
-            return refuse(.nowhere(worker.purpose, StandingHold.lasting.rawValue))
+        if worker.holdReason == SpecialHoldReason.lasting.rawValue {
+            return refuse(.nowhere(worker.purpose, SpecialHoldReason.lasting.rawValue))
         }
         // A session that is moving to a new primary has its own deadline, and does not count against the
         // limit on waiting clients.
@@ -104,7 +104,7 @@ extension Session {
             unread = .init(in: worker.cancelHandler.unread)
         }
         if let certificate = worker.tls.certificateDuringDrain(for: self) {
-            return greet(showing: certificate)
+            return startClientHandshake(showing: certificate)
         }
         stage = .waiting
         worker.enqueue(self)
@@ -117,7 +117,7 @@ extension Session {
     private func giveUpHolding() {
         let (reason, time) = (worker.holdReason, worker.options.holdTime)
         let hasAgent = worker.counters.agentSeenAt.load(ordering: .relaxed) > BootClock.now() - time
-        guard StandingHold(rawValue: reason) == .patient, time > .zero, hasAgent else {
+        guard SpecialHoldReason(rawValue: reason) == .patient, time > .zero, hasAgent else {
             return refuse(.nowhere(worker.purpose, reason))
         }
         holdUntil = BootClock.now() + time
@@ -126,7 +126,7 @@ extension Session {
 
     /// Counts the session as waiting until `end`. It is used for a wait that began in another worker, or
     /// before the proxy re-executed itself.
-    func goOnHolding(until end: Deadline) {
+    func resumeHolding(until end: Deadline) {
         holdUntil = end
         worker.counters.held.add(1, ordering: .relaxed)
     }

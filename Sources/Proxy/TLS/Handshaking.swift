@@ -5,10 +5,10 @@ internal import Platform
 /// lacks the private key of that certificate, it passes the client's TLS through to the server instead.
 extension Session {
     /// Starts the TLS handshake with the server, which has accepted the SSLRequest.
-    func shakeHands() {
-        guard let leg = TLSLeg(in: worker.tls.room) else { return handshakeFailed() }
+    func startServerHandshake() {
+        guard let leg = ProxyTLSConnection(in: worker.tls.room) else { return handshakeFailed() }
         (serverTLS, stage) = (leg, .handshaking)
-        setTimer(.after(Limit.startup)) { $0.serverLost() }
+        setTimer(.after(ProxyLimits.startup)) { $0.serverLost() }
         continueHandshake(leg, with: [])
     }
 
@@ -21,16 +21,16 @@ extension Session {
         }
     }
 
-    private func continueHandshake(_ leg: TLSLeg, with bytes: [UInt8]) {
+    private func continueHandshake(_ leg: ProxyTLSConnection, with bytes: [UInt8]) {
         wantServer([])
         worker.tls.handshakes.step(leg, with: bytes) { [weak self] step in
             guard let self, serverTLS === leg else { return }
             wantServer(.read)
-            take(step, of: leg)
+            handle(step, of: leg)
         }
     }
 
-    private func take(_ step: HandshakeThread.Step, of leg: TLSLeg) {
+    private func handle(_ step: HandshakeThread.HandshakeStepResult, of leg: ProxyTLSConnection) {
         guard !step.hasFailed, !step.isClosed, step.plain.isEmpty else { return handshakeFailed() }
         // The handshake is small enough for the send buffer of a new socket, so a partial write counts as a
         // failure.
@@ -40,7 +40,7 @@ extension Session {
         guard leg.isEstablished else { return }
         if packet.isCancel { return signal() }
         if let kept { return kept.logIn() }
-        if worker.tls.knows(leg) { return meetClient(behind: leg) }
+        if worker.tls.knows(leg) { return continueWithClient(behind: leg) }
         // The proxy lacks the server's key, but the operator may just have replaced that key. Have the agent
         // rewrite the key file first. Otherwise the session would pass TLS through for its whole life, and
         // the proxy could never read its messages.
@@ -48,14 +48,14 @@ extension Session {
         worker.ask(ProxyQuestion(epoch: 0, .keys), within: .zero) { [weak self] _ in
             guard let self, stage == .handshaking, serverTLS === leg else { return }
             wantServer(.read)
-            meetClient(behind: leg)
+            continueWithClient(behind: leg)
         }
     }
 
-    private func meetClient(behind leg: TLSLeg) {
+    private func continueWithClient(behind leg: ProxyTLSConnection) {
         if greeting != nil { return relayLogin() }
         guard let certificate = worker.tls.certificate(of: leg, at: target) else { return handshakeFailed() }
-        greet(showing: certificate)
+        startClientHandshake(showing: certificate)
     }
 
     private func handshakeFailed() {
@@ -74,13 +74,13 @@ extension Session {
             (packet, packetLength, answeredRequests) = (.tls, received.count, [])
         }
         (greeting, clientTLS, passesTLS) = (nil, nil, true)
-        connectAnew()
+        reconnectToServer()
     }
 
     /// Sends the TLS alert `close_notify` on `fd`. Nothing is sent if bytes are still pending in `pipe`,
     /// because the alert would overtake them.
-    func closeTLS(_ tls: TLSLeg?, on fd: Int32, after pipe: Pipe) {
-        guard let tls, !tls.isLent, !pipe.isBlocked, !pipe.hasEnded else { return }
+    func closeTLS(_ tls: ProxyTLSConnection?, on fd: Int32, after pipe: RelayBuffer) {
+        guard let tls, !tls.isUsedByHandshakeThread, !pipe.isBlocked, !pipe.hasEnded else { return }
         // A failed write is ignored. The peer still notices that the connection is closed.
         _ = try? Sockets.write(fd, tls.close())
     }

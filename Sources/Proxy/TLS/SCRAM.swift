@@ -19,7 +19,7 @@ extension [UInt8] {
 ///
 /// `@unchecked Sendable`: the bytes never change between initialization and deallocation.
 final class ScramSecret: Hashable, @unchecked Sendable {
-    private(set) var bytes = [UInt8](repeating: 0, count: MessageCode.length)
+    private(set) var bytes = [UInt8](repeating: 0, count: HMACSHA256.length)
 
     init?(base64 text: ArraySlice<UInt8>) {
         guard tls_load(),
@@ -32,7 +32,7 @@ final class ScramSecret: Hashable, @unchecked Sendable {
     var base64: [UInt8] { bytes.base64 }
 
     static func == (left: ScramSecret, right: ScramSecret) -> Bool {
-        MessageCode.matches(left.bytes, right.bytes)
+        HMACSHA256.matches(left.bytes, right.bytes)
     }
 
     func hash(into hasher: inout Hasher) { hasher.combine(bytes.count) }
@@ -40,7 +40,7 @@ final class ScramSecret: Hashable, @unchecked Sendable {
 
 /// The two keys that Postgres stores for a SCRAM password. They can check a client's proof, but are not
 /// enough to log in.
-public struct Verifier: Hashable, Sendable {
+public struct SCRAMVerifier: Hashable, Sendable {
     let storedKey: ScramSecret
     let serverKey: ScramSecret
 
@@ -65,7 +65,7 @@ public struct Verifier: Hashable, Sendable {
     ///
     /// - Returns: the new proof in base64; nil if the client's proof does not match this verifier.
     func proof(of exchange: [UInt8], from proof: ScramSecret, of signed: [UInt8]) -> [UInt8]? {
-        var again = [UInt8](repeating: 0, count: MessageCode.length)
+        var again = [UInt8](repeating: 0, count: HMACSHA256.length)
         defer { again.wipe() }
         let isRight = tls_prove_again(
             storedKey.bytes, signed, signed.count, proof.bytes, exchange, exchange.count, &again)
@@ -73,7 +73,7 @@ public struct Verifier: Hashable, Sendable {
     }
 
     /// Returns the ServerSignature that a server with this verifier sends for the AuthMessage `exchange`.
-    func signature(of exchange: [UInt8]) -> [UInt8] { MessageCode.of(exchange, key: serverKey.bytes) ?? [] }
+    func signature(of exchange: [UInt8]) -> [UInt8] { HMACSHA256.of(exchange, key: serverKey.bytes) ?? [] }
 }
 
 /// The subtypes of the server's Authentication message that occur in a SCRAM login: AuthenticationOk,
@@ -84,7 +84,7 @@ enum AuthenticationRequest: UInt32 {
     case challenge = 11
     case signature = 12
 
-    init?(_ frame: Frame) { self.init(rawValue: UInt32(bigEndianBytes: frame.body.prefix(4))) }
+    init?(_ frame: ProtocolMessage) { self.init(rawValue: UInt32(bigEndianBytes: frame.body.prefix(4))) }
 }
 
 /// The fixed parts of SCRAM's messages (RFC 5802).
@@ -97,7 +97,7 @@ enum SCRAM {
     static let boundHeader = [UInt8]("p=tls-server-end-point,,")
 
     /// Builds the client's SASLInitialResponse message from a mechanism name and the first SCRAM message.
-    static func firstMessage(_ mechanism: [UInt8], _ text: [UInt8]) -> Frame {
-        Frame("p", mechanism + [0] + UInt32(text.count).bigEndianBytes + text)
+    static func firstMessage(_ mechanism: [UInt8], _ text: [UInt8]) -> ProtocolMessage {
+        ProtocolMessage("p", mechanism + [0] + UInt32(text.count).bigEndianBytes + text)
     }
 }

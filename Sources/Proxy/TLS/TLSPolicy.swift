@@ -22,7 +22,7 @@ struct TLSPolicy {
             throw Failure("a line of the proxy's TLS policy does not contain a valid network address")
         }
         guard let keys = ServerKeys(text) else {
-            throw Failure("\(MessageCode.library) can't be loaded")
+            throw Failure("\(HMACSHA256.library) can't be loaded")
         }
         (self.keys, passed) = (keys, ranges.compactMap(\.self))
         ownCertificate = keys.certificate(in: text)

@@ -5,15 +5,15 @@ internal import Synchronization
 /// All workers share one instance.
 final class SeenCertificates: Sendable {
     /// A certificate, the server that presented it, and the time at which it did so.
-    struct Sighting {
+    struct PresentedCertificate {
         let certificate: ServerCertificate
         let server: ProxyTarget
         let time = BootClock.now()
     }
 
-    private let sightings = Mutex<[ProxyPurpose: Sighting]>([:])
+    private let sightings = Mutex<[ProxyPurpose: PresentedCertificate]>([:])
 
-    subscript(purpose: ProxyPurpose) -> Sighting? {
+    subscript(purpose: ProxyPurpose) -> PresentedCertificate? {
         get { sightings.withLock { $0[purpose] } }
         set { sightings.withLock { $0[purpose] = newValue } }
     }
@@ -22,8 +22,8 @@ final class SeenCertificates: Sendable {
 /// Decides for one worker whether the proxy terminates a session's TLS, and which certificate it presents to
 /// the client (docs/internals/proxy.md: Terminating TLS). Used only on the worker's thread.
 final class TLSTermination {
-    private unowned let worker: Worker
-    private(set) lazy var room = TLSLeg.Room()
+    private unowned let worker: RelayWorker
+    private(set) lazy var room = ProxyTLSConnection.OutputBuffers()
     private(set) lazy var handshakes = HandshakeThread(loop: worker.loop)
     private lazy var policyFile = WatchedFile<TLSPolicy>(
         worker.options.runtimeDirectory + "/" + TLSPolicy.fileName, TLSPolicy.init)
@@ -32,9 +32,9 @@ final class TLSTermination {
     private var foreign: (target: ProxyTarget?, keys: ServerKeys?, until: Deadline)?
     private var warning = ThrottledWarning()
 
-    init(worker: Worker) { self.worker = worker }
+    init(worker: RelayWorker) { self.worker = worker }
 
-    private var seen: SeenCertificates.Sighting? {
+    private var seen: SeenCertificates.PresentedCertificate? {
         get { worker.cancelHandler.certificates[worker.purpose] }
         set { worker.cancelHandler.certificates[worker.purpose] = newValue }
     }
@@ -86,11 +86,11 @@ final class TLSTermination {
 
     /// Returns whether the server of this TLS connection has proved that it has one of the cluster's private
     /// keys.
-    func knows(_ server: TLSLeg) -> Bool { policy?.keys.know(server) == true }
+    func knows(_ server: ProxyTLSConnection) -> Bool { policy?.keys.know(server) == true }
 
     /// Returns the certificate that the server presented in its completed handshake, and remembers it for
     /// later clients. Returns nil if the proxy lacks the certificate's private key.
-    func certificate(of server: TLSLeg, at target: ProxyTarget?) -> ServerCertificate? {
+    func certificate(of server: ProxyTLSConnection, at target: ProxyTarget?) -> ServerCertificate? {
         guard let target, let certificate = policy?.keys.certificate(of: server) else { return nil }
         seen = .init(certificate: certificate, server: target)
         return certificate
@@ -104,7 +104,7 @@ final class TLSTermination {
                     + "certificate, or the proxy's own TLS handshake with that server failed",
                 [("server", target.map { "\($0.address)" } ?? "")])
         }
-        (foreign, seen) = ((target, policy?.keys, .after(Limit.foreignCertificate)), nil)
+        (foreign, seen) = ((target, policy?.keys, .after(ProxyLimits.foreignCertificate)), nil)
     }
 
     func noteServerWithoutTLS() { seen = nil }
@@ -116,7 +116,7 @@ final class TLSTermination {
     /// connection that never logs in starts no Postgres backend.
     func freshCertificate(of target: ProxyTarget, for session: Session) -> ServerCertificate? {
         guard session.wantsTLS, worker.purpose == .writes, let seen, seen.server == target,
-            seen.time.elapsed < Limit.freshCertificate,
+            seen.time.elapsed < ProxyLimits.freshCertificate,
             isReadHere(session), mayTerminate(session, for: target)
         else { return nil }
         return seen.certificate

@@ -54,7 +54,7 @@ public struct ArchiveLag: Hashable, Codable, Sendable {
 
 /// Says how much WAL a member must retain, by means of a replication slot, because the WAL may not be
 /// archived yet.
-public enum ArchiveHold: Hashable, Codable, Sendable {
+public enum ArchiveWALRetention: Hashable, Codable, Sendable {
     /// The member retains WAL from the given LSN onwards. With nil, it keeps retaining WAL from the same
     /// position as before.
     case keep(from: LSN?)
@@ -64,10 +64,10 @@ public enum ArchiveHold: Hashable, Codable, Sendable {
 
 /// The primary's report on the state of the WAL archive. It is sent to the other members with the heartbeats,
 /// and appears under the key `archive` in the status.
-public struct ArchiveNews: Hashable, Codable, Sendable {
+public struct ArchiveStatus: Hashable, Codable, Sendable {
     /// The WAL position up to which the archive is complete (see `ArchiveOutcome.upTo`); nil until the
     /// primary has first checked the archive.
-    public var upTo: Position?
+    public var upTo: WALPosition?
     /// The reason why archiving is failing; nil if it works or has only just begun to fail.
     public var failure: String?
     /// How far the archive is behind the primary. It is nil until the primary has first checked the archive,

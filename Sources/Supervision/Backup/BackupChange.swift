@@ -9,7 +9,7 @@ public enum BackupChange: Hashable, Codable, Sendable {
     case second(repository: BackupRepository?)
     /// Stores a summary of what the primary found in the repository at the location `repository`. The request
     /// is refused if the cluster no longer uses that location.
-    case found(BackupRecord, repository: String)
+    case found(RepositorySummary, repository: String)
     /// Stores the result of a restore test of the repository at the location `repository`. The request is
     /// refused if the cluster no longer uses that location.
     case verified(BackupVerification, repository: String)
@@ -18,7 +18,7 @@ public enum BackupChange: Hashable, Codable, Sendable {
 extension Node {
     /// Validates a backup change on the Raft leader, and proposes the changed cluster document to the voters
     /// (protocol: Archive).
-    mutating func judgeBackup(_ change: BackupChange, _ document: ClusterDocument) -> CommandAnswer {
+    mutating func handleBackupCommand(_ change: BackupChange, _ document: ClusterDocument) -> CommandAnswer {
         if let answer = refusal(to: change, document) { return answer }
         let next = document.changing(change)
         if next == document { return CommandAnswer(verdict: .accepted, lines: ["nothing had to be changed"]) }
@@ -31,7 +31,7 @@ extension Node {
             return .tryAgain("another change of the cluster's configuration is still in progress")
         }
         recordChange(change, from: document)
-        drive(.propose(next))
+        stepRaft(.propose(next))
         return CommandAnswer(verdict: .accepted)
     }
 
@@ -63,7 +63,7 @@ extension Node {
     }
 
     private func refusal(
-        of repository: BackupRepository, as rank: RepositoryRank, _ document: ClusterDocument
+        of repository: BackupRepository, as rank: RepositoryOrdinal, _ document: ClusterDocument
     )
         -> CommandAnswer?
     {
@@ -95,7 +95,9 @@ extension Node {
                 record(.backup, .notice, place + "backup \(newest.label) is complete")
             }
             let foreign = found.foreignTimelines?.filter { $0 > document.maximumTimeline } ?? []
-            if !foreign.isEmpty { record(.backup, .warning, place + BackupRecord.text(ofForeign: foreign)) }
+            if !foreign.isEmpty {
+                record(.backup, .warning, place + RepositorySummary.text(ofForeign: foreign))
+            }
         case .verified(let test, let location):
             let place = document.backups(.second) == nil ? "" : "\(location): "
             guard test.failure == nil else { return }
@@ -105,7 +107,7 @@ extension Node {
     }
 }
 
-extension Backups {
+extension RepositoryState {
     var status: BackupStatus {
         BackupStatus(
             repository: policy.repository.location, schedule: policy.schedule, record: record,
@@ -128,7 +130,8 @@ extension ClusterDocument {
                 repository?.location == secondBackups?.policy.repository.location ? secondBackups : nil
             next.secondBackups = repository.map { repository in
                 let policy = BackupPolicy(repository: repository, schedule: BackupSchedule())
-                return Backups(policy: policy, record: known?.record, verification: known?.verification)
+                return RepositoryState(
+                    policy: policy, record: known?.record, verification: known?.verification)
             }
         case .found(var found, let location):
             (found.gap, found.failure) = (found.gap?.bounded, found.failure?.bounded)
@@ -138,7 +141,9 @@ extension ClusterDocument {
             } else {
                 next.backupRecord = found
             }
-            let near = found.foreignTimelines?.filter { $0 <= maximumTimeline &+ BackupRecord.longestSkip }
+            let near = found.foreignTimelines?.filter {
+                $0 <= maximumTimeline &+ RepositorySummary.longestSkip
+            }
             next.maximumTimeline = max(maximumTimeline, near?.max() ?? 0)
         case .verified(var test, let location):
             test.failure = test.failure?.bounded
@@ -153,10 +158,10 @@ extension ClusterDocument {
 }
 
 extension String {
-    /// This string, truncated to at most `BackupRecord.mostTextBytes` bytes, so that it is small enough for
+    /// This string, truncated to at most `RepositorySummary.mostTextBytes` bytes, so that it is small enough for
     /// the cluster document and for heartbeat messages.
     var bounded: String {
-        utf8.count <= BackupRecord.mostTextBytes
-            ? self : String(decoding: utf8.prefix(BackupRecord.mostTextBytes - 6), as: UTF8.self) + "…"
+        utf8.count <= RepositorySummary.mostTextBytes
+            ? self : String(decoding: utf8.prefix(RepositorySummary.mostTextBytes - 6), as: UTF8.self) + "…"
     }
 }

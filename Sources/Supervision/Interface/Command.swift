@@ -8,12 +8,12 @@ public enum Command: Hashable, Codable, Sendable {
     /// Cancel a switchover that has not stopped the primary yet.
     case callOff
     /// Promote `target`, or the best surviving member if `target` is nil, even though acknowledged writes may
-    /// be lost. Without the operator's `Consent` the command is a dry run.
-    case forceFailover(target: MemberID?, Consent?)
+    /// be lost. Without the operator's `DataLossConsent` the command is a dry run.
+    case forceFailover(target: MemberID?, DataLossConsent?)
     /// Continue with the reachable members after a majority of the voters is permanently lost, in `region` if
     /// that is set. `missing` repeats the members that the dry run reported as missing, and the list must
     /// still be accurate.
-    case forceQuorum(region: String?, missing: [MemberID]?, Consent?)
+    case forceQuorum(region: String?, missing: [MemberID]?, DataLossConsent?)
     /// Remove a member from the cluster permanently.
     case removeMember(MemberID)
     /// Make a member a voter. `demoteVoter` does the opposite.
@@ -43,7 +43,7 @@ public enum Command: Hashable, Codable, Sendable {
     case promoteCluster(dryRun: Bool, force: Bool)
     /// Turn this cluster into a standby cluster: stop accepting writes, and replicate from `source` once that
     /// site has been promoted.
-    case demoteCluster(source: SourceLogin, dryRun: Bool)
+    case demoteCluster(source: SourceConnectionSettings, dryRun: Bool)
     /// The agent has received SIGUSR1. If this node is the primary, switch over to another member. If this
     /// node is a standby, switch over to this node.
     case signalSwitchover
@@ -53,14 +53,14 @@ public enum Command: Hashable, Codable, Sendable {
 
 extension Command {
     /// The node that handles a command. Any other node forwards the command to that node.
-    enum Route: Equatable {
+    enum CommandExecutor: Equatable {
         /// The node that received the command handles it.
         case here
         case leader
         case member(MemberID)
     }
 
-    var route: Route {
+    var route: CommandExecutor {
         switch self {
         case .switchover, .callOff, .forceFailover, .removeMember, .promoteVoter, .demoteVoter,
             .reinitialize, .pause, .resume, .configure, .secure, .backup, .schedule, .release, .upgrade,
@@ -85,7 +85,7 @@ public struct CommandAnswer: Hashable, Codable, Sendable {
     public var reason: String?
     public var reasonCode: ReasonCode?
     /// The lines to print: the steps that a dry run would take, or a description of what was accepted.
-    public var content: [AnswerLine]
+    public var content: [CommandOutputLine]
     public var target: MemberID?
     /// The members that the cluster would leave out if the operator forced a new quorum.
     public var without: [MemberID]?
@@ -110,11 +110,11 @@ public struct CommandAnswer: Hashable, Codable, Sendable {
     }
 
     public init(
-        verdict: Verdict, reason: String? = nil, lines: [String] = [], content: [AnswerLine] = [],
+        verdict: Verdict, reason: String? = nil, lines: [String] = [], content: [CommandOutputLine] = [],
         target: MemberID? = nil
     ) {
         (self.verdict, self.reason, self.target) = (verdict, reason, target)
-        self.content = lines.map(AnswerLine.plain) + content
+        self.content = lines.map(CommandOutputLine.plain) + content
     }
 
     static func refused(_ reason: String) -> CommandAnswer {

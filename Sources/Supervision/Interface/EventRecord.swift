@@ -13,7 +13,7 @@ public struct EventRecord: Hashable, Codable, Sendable {
     public var at: Instant
     public var term: Term
     public var member: MemberID
-    /// The raw value of an `EventKind`. It is a string because another release may record kinds that this
+    /// One of `EventKind.allRawValues`. It is a string because another release may record kinds that this
     /// release does not know.
     public var kind: String
     public var level: Level
@@ -24,7 +24,7 @@ public struct EventRecord: Hashable, Codable, Sendable {
     public var phases: [Phase]
     /// The reason why the member became the primary. It is set only on the event that a primary has begun to
     /// accept writes.
-    public var cause: Cause?
+    public var cause: TakeoverCause?
     /// The previous primary. It is set only on the event that a primary has begun to accept writes.
     public var former: MemberID?
     /// The write downtime that has just ended. It is set only on the event that a primary has begun to accept
@@ -35,7 +35,7 @@ public struct EventRecord: Hashable, Codable, Sendable {
     public var alarm: Problem.Key?
 
     /// The reason why a member began to accept writes as the primary.
-    public enum Cause: String, Hashable, Codable, CaseIterable, Sendable {
+    public enum TakeoverCause: String, Hashable, Codable, CaseIterable, Sendable {
         case founded = "founded"
         case switchover = "switchover"
         /// The previous Raft leader stopped responding.

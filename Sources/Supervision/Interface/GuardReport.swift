@@ -22,7 +22,7 @@ public struct GuardReport: Hashable, Codable, Sendable {
     public var wasKilled = false
     /// Whether Postgres processes still exist, but all of them have SIGKILL pending and so will never run
     /// their own code again.
-    public var isDoomed = false
+    public var isKillPending = false
     /// The time at which the guard kills Postgres after it has suspended Postgres at `deadline`. It is nil if
     /// the guard kills Postgres at `deadline` instead of suspending it.
     public var suspensionEnd: Instant?

@@ -65,7 +65,7 @@ public struct HealthReport: Hashable, Codable, Sendable {
 ///
 /// The measurement adds up the intervals between observations, and caps each interval. Otherwise an agent or
 /// a machine that stalled for a minute would wrongly conclude that Postgres had not answered for a minute.
-public struct Silence: Hashable, Sendable {
+public struct ProbeFailureTimer: Hashable, Sendable {
     /// The most that one interval between two observations adds to `length`. Observations normally come every
     /// second.
     public static let longestGap = Duration.seconds(2)
@@ -81,8 +81,8 @@ public struct Silence: Hashable, Sendable {
     /// - Parameters:
     ///   - newest: The start time of the newest probe that succeeded, or nil if none has succeeded.
     ///   - isExpected: Whether the probe should succeed at this time. If not, `length` is reset to zero.
-    public mutating func look(passed newest: Instant?, isExpected: Bool, at now: Instant) {
-        let gap = lookedAt.map { min(now - $0, Silence.longestGap) } ?? .zero
+    public mutating func recordObservation(passed newest: Instant?, isExpected: Bool, at now: Instant) {
+        let gap = lookedAt.map { min(now - $0, ProbeFailureTimer.longestGap) } ?? .zero
         lookedAt = now
         guard isExpected else {
             length = .zero
@@ -90,7 +90,7 @@ public struct Silence: Hashable, Sendable {
         }
         if let newest, newest != passed {
             passed = newest
-            length = min(now - newest, Silence.longestGap)
+            length = min(now - newest, ProbeFailureTimer.longestGap)
         } else {
             length += gap
         }

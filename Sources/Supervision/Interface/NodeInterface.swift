@@ -8,11 +8,13 @@ public enum NodeEvent: Sendable {
     /// the *sender* opened, and answers go back on that connection. `channel` is nil if the message came on a
     /// connection that this node opened to the member's recorded address. Only a message on such an outgoing
     /// connection may count as a vote.
-    case received(Envelope, from: Sender, channel: Channel?, origin: LinkOrigin = LinkOrigin())
+    case received(
+        PeerMessage, from: Sender, channel: InboundLinkID?,
+        origin: SenderConnectionInfo = SenderConnectionInfo())
     /// A connection was refused because the agent at the other end has the same member name and state
     /// directory ID as this node. `dialled` is the address that this node connected to, or nil if the other
     /// agent opened the connection.
-    indirect case metNamesake(BootNonce, LinkOrigin, dialled: PeerAddress?)
+    indirect case metNamesake(BootNonce, SenderConnectionInfo, dialled: PeerAddress?)
     case persisted(NodeToken)
     /// A write of the state file has failed for the given reason. The event is sent again with nil once the
     /// write has succeeded.
@@ -36,9 +38,9 @@ public enum NodeEvent: Sendable {
     case postgresProgress(JobID, String, isWaiting: Bool = false)
     /// A running operation on Postgres reports something that it did and that belongs in the event history.
     case postgresNoted(JobID, String)
-    /// The proxies have answered the `MoveOrder` with the given number. Proxies that did not answer in time
+    /// The proxies have answered the `SessionMoveCommand` with the given number. Proxies that did not answer in time
     /// are missing from the list.
-    case proxiesAnswered(UInt64, [MoveAnswer])
+    case proxiesAnswered(UInt64, [SessionMoveReply])
     case requested(RequestID, Command)
 }
 
@@ -51,7 +53,7 @@ public enum NodeEffect: Hashable, Sendable {
     /// Write this voter's promise not to vote for another member to tmpfs. The write must complete before any
     /// later message in the list of effects is sent.
     case storePromise(Promise)
-    case send(Envelope, to: Destination)
+    case send(PeerMessage, to: MessageDestination)
     /// Tell the guard process to let Postgres run as primary in the Raft term `epoch` until `deadline`. If
     /// the guard already allows this epoch, the deadline is extended. At the deadline the guard kills
     /// Postgres, or suspends it if `suspends` is true. Arming a later epoch resumes a suspended Postgres.
@@ -61,12 +63,12 @@ public enum NodeEffect: Hashable, Sendable {
     case disarmGuard(epoch: Term)
     /// Kill the postmaster and all its child processes immediately.
     case killPostgres(reason: String)
-    case postgres(JobID, PostgresOrder)
+    case postgres(JobID, PostgresOperation)
     /// Cancel a running operation on Postgres as soon as possible, for example a clone whose source server is
     /// gone.
     case cancelOrder(JobID)
     case route(Route)
-    indirect case orderProxies(MoveOrder)
+    indirect case orderProxies(SessionMoveCommand)
     /// Keep connections open to these peers.
     case connect([PeerAddress])
     indirect case answer(RequestID, CommandAnswer)
@@ -75,7 +77,7 @@ public enum NodeEffect: Hashable, Sendable {
     case exit
     /// Set the agent's state file aside and start again with a new identity. The node remembers only the
     /// state of its data directory and the cluster to which it belonged.
-    indirect case startOver(keeping: DataState, from: Belonging)
+    indirect case startOver(keeping: DataState, from: FormerMembership)
 }
 
 public typealias NodeToken = UInt64
@@ -86,13 +88,13 @@ public typealias RequestID = UInt64
 
 /// The ID of a connection that a peer opened to this node. The node uses the ID to send answers on the same
 /// connection.
-public typealias Channel = UInt64
+public typealias InboundLinkID = UInt64
 
 /// The connection on which a message to another agent is sent.
-public enum Destination: Hashable, Sendable {
+public enum MessageDestination: Hashable, Sendable {
     /// Send on the connection that this node opened to the member's recorded address.
     case member(MemberID)
-    case channel(Channel)
+    case channel(InboundLinkID)
     /// Send on every connection that this node has opened. This is used before a cluster exists.
     case everyone
 }

@@ -71,7 +71,7 @@ public struct NodeSettings: Hashable, Sendable {
     /// The external server from the setting `standby_source`, or nil if it is not set. A cluster that this
     /// node bootstraps replicates from that server. If this node is the Raft leader of a standby cluster, the
     /// cluster adopts this value.
-    public var source: SourceLogin?
+    public var source: SourceConnectionSettings?
     /// Whether the operator's password in `credentials` was configured, and not generated at random.
     public var namesOperatorPassword = false
     /// The pg_hba rules found in an existing data directory that this node adopts. A cluster that this node

@@ -52,14 +52,14 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     /// The final end of the local WAL. It is set only while the WAL cannot grow, because no walreceiver is
     /// running and all local WAL has been replayed. After a clean shutdown it is the end of the shutdown
     /// checkpoint. It is nil whenever the end is not certain (protocol: Freeze).
-    public var settled: Position?
+    public var finalWALPosition: WALPosition?
     /// An upper bound for the end of the WAL: no complete record in pg_wal ends later. It is set on a standby
-    /// that receives no WAL, until replay has reached the end and `settled` is known. It is nil if the files
+    /// that receives no WAL, until replay has reached the end and `finalWALPosition` is known. It is nil if the files
     /// give no answer, and during crash recovery, after which the WAL grows.
-    public var endInFiles: Position?
+    public var endInFiles: WALPosition?
     /// The current WAL position. On a primary it is the flush position. On a standby it is the greater of the
     /// received and the replayed position.
-    public var position: Position?
+    public var position: WALPosition?
     public var replayed: LSN?
     /// Whether a standby whose walreceiver is blocked has replayed every complete record of its local WAL.
     /// Any WAL beyond that point is an incomplete record.
@@ -68,7 +68,7 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     /// upstream server only after it has replayed that WAL.
     public var hasBacklog = false
     /// The LSN at which the last record would end, if the WAL ends with an incomplete record; otherwise nil.
-    /// The flushed part of that record lies beyond `settled`.
+    /// The flushed part of that record lies beyond `finalWALPosition`.
     public var begunRecordEnd: LSN?
     /// Whether the standby has replayed all its WAL, and refuses connections until it has received more.
     public var awaitsLog = false
@@ -140,7 +140,7 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     public var archives = false
     /// How far a major upgrade has progressed in this member's files. It is nil while the member has no files
     /// of an upgrade.
-    public var upgrade: UpgradeStage?
+    public var upgrade: UpgradeFileState?
 
     public init(state: State, takenAt: Instant) {
         self.state = state

@@ -55,7 +55,7 @@ public struct ReadinessFault: Hashable, Codable, Sendable {
 
 /// A member that may become the primary, and to which the reporting member cannot open a replication
 /// connection.
-public struct FailedSource: Hashable, Codable, Sendable {
+public struct FailedReplicationSource: Hashable, Codable, Sendable {
     public var member: MemberID
     public var error: String
 
@@ -121,7 +121,7 @@ public struct ReadinessReport: Sendable {
     /// The checks that could not be performed, or only in part, each with the reason.
     public var unproven: [(check: ReadinessCheck, text: String)] = []
     public var faults: [ReadinessFault] = []
-    public var failedSources: [FailedSource] = []
+    public var failedSources: [FailedReplicationSource] = []
     /// The members to which the latest replication connection succeeded, in this run of the probe or an
     /// earlier run.
     public var workingSources: [MemberID] = []

@@ -19,7 +19,7 @@ extension ReasonCode {
 
 /// In JSON, every release encodes an answer line as the string that is printed. A warning is recognized by
 /// its prefix.
-extension AnswerLine: Codable {
+extension CommandOutputLine: Codable {
     private static let mark = "warning: "
 
     public var printed: String { isWarning ? Self.mark + text : text }

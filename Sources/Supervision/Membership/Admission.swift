@@ -28,7 +28,7 @@ extension Rule {
 }
 
 extension Node {
-    mutating func takeJoin(_ request: JoinRequest, from sender: Sender, on channel: Channel?) {
+    mutating func handleJoinRequest(_ request: JoinRequest, from sender: Sender, on channel: InboundLinkID?) {
         guard let document, request.member.id == sender.member, request.member.instance == sender.instance,
             isMember(identity)
         else { return }
@@ -127,7 +127,7 @@ extension Node {
 
     /// Returns the reason why a member's record must not be changed to `described` now, or nil if the change
     /// is allowed.
-    func refusalToChange(_ described: Member, of sender: Sender) -> String? {
+    private func refusalToChange(_ described: Member, of sender: Sender) -> String? {
         guard let document, let known = document.member(described.id) else { return "it is not a member" }
         if known.kindName != described.kindName {
             return "\(known.id) joined with node_kind \(known.kindName). To change that to "
@@ -154,7 +154,7 @@ extension Node {
 
     /// Answers a join request with the leader's address, if that is known, and with the reason for a refusal,
     /// if there is one.
-    mutating func redirect(on channel: Channel?, refusal: String?) {
+    mutating func redirect(on channel: InboundLinkID?, refusal: String?) {
         guard let channel else { return }
         let leader = raft.leader.flatMap { document?.member($0) }
         let answer = JoinAnswer(
@@ -162,7 +162,7 @@ extension Node {
         send(.joinAnswer(answer), to: .channel(channel))
     }
 
-    var nextAdmission: Member? {
+    fileprivate var nextAdmission: Member? {
         guard isClusterSettled, let document else { return nil }
         return pendingJoins.first { request in
             document.instance(of: request.member.id) != request.member.instance
@@ -173,7 +173,7 @@ extension Node {
     /// The updated record of the next member whose own settings, such as its address, region or tags, differ
     /// from its record in the cluster document. Nil if no record needs an update, or while another change is
     /// in progress.
-    var nextDescription: Member? {
+    fileprivate var nextDescription: Member? {
         guard isClusterSettled, let document else { return nil }
         if let mine = myRecord, !mine.isDescribed(by: ownRecord),
             refusalToChange(ownRecord, of: identity) == nil

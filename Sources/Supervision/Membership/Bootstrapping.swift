@@ -12,31 +12,33 @@ extension Node {
 
     /// Whether this node is in the primary region. Only nodes in that region bootstrap a cluster, and nodes
     /// in other regions join it afterwards.
-    var isAtHome: Bool { settings.member.region == settings.primaryRegion }
+    var isInPrimaryRegion: Bool { settings.member.region == settings.primaryRegion }
 
     /// Whether a member of an existing cluster has recently answered this node. The node must not bootstrap
     /// while this is true. Otherwise founders that lost their disks would create a second cluster beside the
     /// existing one.
-    private var isBesideCluster: Bool {
-        joining.answeredAt.map { now - $0 <= Bootstrap.messageLifetime } ?? false
+    private var hasHeardExistingCluster: Bool {
+        joining.answeredAt.map { now - $0 <= BootstrapProgress.messageLifetime } ?? false
     }
 
     mutating func seekFounders(_ expected: Int) {
-        var hello = FounderHello(member: ownRecord, expected: expected, isBlank: isBlank)
+        var hello = BootstrapGreeting(member: ownRecord, expected: expected, isBlank: isBlank)
         hello.knowsSecurity = true
         if settings.source != nil { hello.hasSource = true }
         if !settings.seeds.isEmpty {
-            emit(.send(Envelope(cluster: nil, body: .founder(hello)), to: .everyone))
+            emit(.send(PeerMessage(cluster: nil, body: .founder(hello)), to: .everyone))
         }
         bootstrap.forgetSilentFounders(at: now)
         if let grant = bootstrap.grant {
             // This node has agreed to a proposal. If the node that made the proposal stays silent, it may
             // have failed. Any founder that has the proposal on disk can then complete the bootstrap.
             let isMine = grant.proposer == me
-            if isMine || now - bootstrap.proposerHeardAt >= Node.proposerTimeout { pressProposal(grant) }
+            if isMine || now - bootstrap.proposerHeardAt >= Node.proposerTimeout {
+                advanceBootstrapProposal(grant)
+            }
             return
         }
-        guard isBlank, !isBesideCluster, now - startedAt >= settlingTime else { return }
+        guard isBlank, !hasHeardExistingCluster, now - startedAt >= settlingTime else { return }
         let founders = foundersKnown(expected)
         if founders.count == expected, proposer(of: founders) == me { propose(founders) }
     }
@@ -84,7 +86,7 @@ extension Node {
         document = document.changing(settings.initial, by: settings)
         // A running cluster turns TLS on in stages. A new cluster can start at the final stage, because no
         // member is running with other TLS settings yet.
-        var security = document.security ?? Security(key: settings.freshKey)
+        var security = document.security ?? SecurityConfiguration(key: settings.freshKey)
         (security.revision, security.tls) = (1, security.wantsTLS ? .required : .off)
         (security.access, security.isolatesApplications) = (settings.adoptedAccess, true)
         (document.security, document.hasPeerOperator) = (security, true)
@@ -99,7 +101,7 @@ extension Node {
         record(
             .founding, .notice,
             "proposing a new cluster of \(members.map(\.id.name).joined(separator: ", "))")
-        pressProposal(proposal)
+        advanceBootstrapProposal(proposal)
     }
 
     /// How long the other founders wait for a message from the proposing founder before they complete its
@@ -116,22 +118,24 @@ extension Node {
     /// Sends `proposal` to the peers if any founder has not agreed to it yet. Once all founders have agreed
     /// and this node's own agreement is on disk, creates the cluster by installing the proposed cluster
     /// document.
-    private mutating func pressProposal(_ proposal: BootstrapProposal) {
+    private mutating func advanceBootstrapProposal(_ proposal: BootstrapProposal) {
         let missing = missingGrants(proposal)
         if !missing.isEmpty {
             sendWhenDurable(
-                .send(Envelope(cluster: nil, body: .foundingProposal(proposal)), to: .everyone))
+                .send(PeerMessage(cluster: nil, body: .foundingProposal(proposal)), to: .everyone))
         }
         guard store.ledger.isClean, missing.isEmpty else { return }
         let entry = Entry(version: Version(term: 0, index: 1), document: proposal.document)
-        drive(.install(entry))
+        stepRaft(.install(entry))
         let offer = Message.offer(term: 0, entry, committed: entry.version)
-        sendWhenDurable(.send(Envelope(cluster: clusterID, body: .consensus(offer)), to: .everyone))
+        sendWhenDurable(.send(PeerMessage(cluster: clusterID, body: .consensus(offer)), to: .everyone))
         connectPeers(document)
         record(.founded, .notice, "cluster \(proposal.document.clusterID) was created")
     }
 
-    mutating func takeFounder(_ hello: FounderHello, from sender: Sender, on channel: Channel?) {
+    mutating func handleFounderHello(
+        _ hello: BootstrapGreeting, from sender: Sender, on channel: InboundLinkID?
+    ) {
         guard hello.member.id == sender.member, hello.member.instance == sender.instance else { return }
         if document != nil {
             redirect(on: channel, refusal: nil)
@@ -143,7 +147,9 @@ extension Node {
     /// Handles a founder's proposal for a new cluster, and replies if this node agrees. A node only ever
     /// agrees to one proposal, the first acceptable one that lists the node as a founder, so that it can't
     /// help to create two clusters.
-    mutating func takeProposal(_ proposal: BootstrapProposal, from sender: Sender, on channel: Channel?) {
+    mutating func handleBootstrapProposal(
+        _ proposal: BootstrapProposal, from sender: Sender, on channel: InboundLinkID?
+    ) {
         guard proposal.document.clusterName == settings.clusterName,
             proposal.document.instance(of: me) == instance,
             proposal.document.instance(of: sender.member) == sender.instance,
@@ -151,23 +157,23 @@ extension Node {
         else { return }
         if proposal.proposer == sender.member { bootstrap.heardProposer(at: now) }
         if bootstrap.grant == nil {
-            guard isBlank, !isBesideCluster else { return }
+            guard isBlank, !hasHeardExistingCluster else { return }
             bootstrap.agree(to: proposal)
             persist()
         }
         guard bootstrap.grant == proposal, let channel else { return }
         sendWhenDurable(
             .send(
-                Envelope(cluster: nil, body: .foundingGrant(cluster: proposal.document.clusterID)),
+                PeerMessage(cluster: nil, body: .foundingGrant(cluster: proposal.document.clusterID)),
                 to: .channel(channel)))
     }
 
-    mutating func takeGrant(_ cluster: String, from sender: Sender) {
+    mutating func handleBootstrapGrant(_ cluster: String, from sender: Sender) {
         guard let grant = bootstrap.grant, grant.document.clusterID == cluster, document == nil,
             grant.document.instance(of: sender.member) == sender.instance, !bootstrap.hasAgreed(sender.member)
         else { return }
         bootstrap.agreed(sender.member)
-        pressProposal(grant)
+        advanceBootstrapProposal(grant)
     }
 
     var seekingReason: String {
@@ -183,10 +189,10 @@ extension Node {
                 : "waiting for \(grant.proposer) to bootstrap the new cluster, which this node has "
                     + "agreed to join"
         }
-        if isBesideCluster { return "a cluster exists already: asking to join it" }
+        if hasHeardExistingCluster { return "a cluster exists already: asking to join it" }
         guard let expected = settings.bootstrapExpect else { return "looking for a cluster to join" }
         let (region, home) = (settings.member.region, settings.primaryRegion)
-        guard isAtHome else {
+        guard isInPrimaryRegion else {
             return
                 "looking for a cluster to join. This node does not bootstrap one, because it is in "
                 + "region \(region) and primary_region is \(home)"

@@ -22,7 +22,7 @@ extension Node {
     /// The next member to remove automatically: one that has been unreachable for `dead_member_removal`, and
     /// that the remaining voters can safely do without. Nil if there is no such member, or while the cluster
     /// is paused or another change is in progress.
-    var nextDead: MemberID? {
+    fileprivate var nextDead: MemberID? {
         guard settings.deadMemberRemoval != nil, isClusterSettled, !isPaused, let document,
             !document.members.contains(where: \.isLeaving)
         else { return nil }
@@ -32,7 +32,7 @@ extension Node {
     /// The members from which this leader has received no message for `dead_member_removal`. The time counts
     /// from the start of this leadership or from the member's admission at the earliest. A leader that was
     /// just elected, or was suspended, has not been listening, and could otherwise remove a healthy member.
-    var deadMembers: [MemberID] {
+    private var deadMembers: [MemberID] {
         guard let limit = settings.deadMemberRemoval, let leadership, let document else { return [] }
         return document.members.map(\.id).filter { member in
             guard member != me, !isReachable(member), let since = leadership.roll.listensSince(member) else {
@@ -60,7 +60,7 @@ extension Node {
 
     /// Records a warning event for each newly dead member that can't be removed, with the reason. The warning
     /// is not repeated while the member stays dead and this leader's term lasts.
-    mutating func tellKeptDead() {
+    mutating func reportKeptDeadMembers() {
         guard settings.deadMemberRemoval != nil, maintainsCluster, let document else { return }
         let dead = deadMembers
         for member in leadership?.roll.foundDead(dead) ?? [] {
@@ -69,14 +69,14 @@ extension Node {
         }
     }
 
-    func deadText(_ member: MemberID) -> String {
+    private func deadText(_ member: MemberID) -> String {
         let seconds = (settings.deadMemberRemoval?.milliseconds ?? 0) / 1000
         let hours = seconds / 3600
         let length = hours > 1 ? "\(hours) h" : "\(seconds) s"
         return "\(member) has been unreachable for \(length) (dead_member_removal)"
     }
 
-    mutating func beginRemoval(ofDead member: MemberID, _ document: ClusterDocument) -> Bool {
+    fileprivate mutating func beginRemoval(ofDead member: MemberID, _ document: ClusterDocument) -> Bool {
         record(.memberLeaving, .warning, "\(deadText(member)): removing it from the cluster")
         return propose(document, "")
     }

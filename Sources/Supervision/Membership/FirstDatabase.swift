@@ -42,7 +42,7 @@ extension Rule {
         why: "The agent is creating the cluster's first data directory, with initdb or by adopting "
             + "existing data.",
         applies: { node in
-            node.isBootstrapLeader && (node.postgres.state == .absent || node.hasForeignAttempt)
+            node.isBootstrapLeader && (node.postgres.state == .absent || node.hasDataOfEarlierAttempt)
                 && node.mayTry(.initialize)
         },
         action: { node in
@@ -64,11 +64,11 @@ extension Rule {
             guard var document = node.document else { return .wait(nil) }
             document.systemIdentifier = node.postgres.report?.systemIdentifier
             // The first timeline is 1 after initdb, but can be higher when the cluster adopts existing data.
-            let timeline = node.postgres.report?.settled?.timeline ?? 1
+            let timeline = node.postgres.report?.finalWALPosition?.timeline ?? 1
             let past = node.postgres.report?.adoptedHistory ?? []
             document.beginHistory(on: timeline, after: past, by: node.me, node.raft.term)
             document.primary = PrimaryRecord(member: node.me, epoch: node.raft.term, timeline: timeline)
-            document.durability.current = Durability.SyncSet([node.me])
+            document.durability.current = SyncQuorum.SyncSet([node.me])
             return .propose(
                 document,
                 "the cluster was bootstrapped with system identifier \(document.systemIdentifier ?? 0)")
@@ -112,14 +112,14 @@ extension Rule {
 extension Node {
     /// Whether this member is the Raft leader and must create the cluster's first data directory: its
     /// bootstrap attempt for the current term is committed, and the cluster has no system identifier yet.
-    var isBootstrapLeader: Bool {
+    fileprivate var isBootstrapLeader: Bool {
         guard isLeader, let document, document.systemIdentifier == nil else { return false }
         return document.founding == BootstrapAttempt(attempt: raft.term, member: me)
     }
 
     /// Whether the data directory was left by an unfinished bootstrap attempt that this member made in an
     /// earlier Raft term.
-    var hasForeignAttempt: Bool {
+    fileprivate var hasDataOfEarlierAttempt: Bool {
         guard let marker = postgres.report?.foundingMarker, postgres.state == .stopped else { return false }
         return marker != raft.term
     }
@@ -127,8 +127,9 @@ extension Node {
     /// Whether the data directory is left over from this member's abandoned bootstrap attempt, while a
     /// different attempt created the cluster's database. The agent replaces a leftover directory, so both its
     /// state file and the marker in the data directory must name the abandoned attempt.
-    var isBootstrapLeftover: Bool {
-        guard !fence.isAlive, foreignSystem != nil, let marker = postgres.report?.foundingMarker else {
+    fileprivate var isBootstrapLeftover: Bool {
+        guard !fence.isPostgresAlive, foreignSystem != nil, let marker = postgres.report?.foundingMarker
+        else {
             return false
         }
         return store.data.intent == .founding(attempt: marker)

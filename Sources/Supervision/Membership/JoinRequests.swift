@@ -8,7 +8,7 @@ extension Rule {
     static let removed = Rule(
         name: "removed",
         why: "A removed member stops Postgres, because its data is no longer kept up to date.",
-        applies: { $0.document?.wasRemoved($0.identity) == true && $0.fence.isAlive },
+        applies: { $0.document?.wasRemoved($0.identity) == true && $0.fence.isPostgresAlive },
         action: { .order(.stop(bound: $0.settings.stopTimeout)) })
 
     static let notAMember = Rule(
@@ -52,7 +52,7 @@ extension Node {
     /// The number of nodes that must bootstrap the new cluster together (the setting `bootstrap_expect`). Nil
     /// if this node may not bootstrap a cluster, for example because it already belongs to one.
     private var expectedFounders: Int? {
-        document == nil && (isAtHome || bootstrap.grant != nil) ? settings.bootstrapExpect : nil
+        document == nil && (isInPrimaryRegion || bootstrap.grant != nil) ? settings.bootstrapExpect : nil
     }
 
     /// Whether members have been answering this node's join requests for 3 s or more without admitting the
@@ -73,7 +73,7 @@ extension Node {
         return member
     }
 
-    mutating func takeJoinAnswer(_ answer: JoinAnswer, from sender: Sender) {
+    mutating func handleJoinAnswer(_ answer: JoinAnswer, from sender: Sender) {
         guard myRecord == nil || hasMoved else { return }
         joining.answered(answer, by: sender.member, at: now)
         guard let host = answer.leaderAddress, let port = answer.leaderPeerPort else { return }

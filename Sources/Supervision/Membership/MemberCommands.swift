@@ -2,7 +2,7 @@ public import Consensus
 
 /// The predicted result of the command `matriarch member remove` or `matriarch member demote-voter`, computed
 /// without changing anything.
-public struct MemberPreview: Hashable, Codable, Sendable {
+public struct MemberCommandPreview: Hashable, Codable, Sendable {
     public var answer: CommandAnswer
     /// Whether the command would disable automatic failover: a failover is possible now, but would not be
     /// possible with the remaining voters.
@@ -21,18 +21,20 @@ enum MemberChange {
 /// (protocol: Joining and voters). A refused command changes nothing, and its answer gives the reason.
 extension Node {
     /// Refuses the `change`, or proposes the cluster document that begins it.
-    mutating func handle(_ change: MemberChange, of member: MemberID, _ document: ClusterDocument) -> CommandAnswer {
+    mutating func handle(_ change: MemberChange, of member: MemberID, _ document: ClusterDocument)
+        -> CommandAnswer
+    {
         switch change {
-        case .remove: judgeRemoval(of: member, document)
-        case .promoteVoter: judgeVote(for: member, document)
-        case .demoteVoter: judgeVoteTaken(from: member, document)
-        case .reinitialize: judgeReinit(of: member, document)
+        case .remove: handleRemoveMemberCommand(of: member, document)
+        case .promoteVoter: handlePromoteVoterCommand(for: member, document)
+        case .demoteVoter: handleDemoteVoterCommand(from: member, document)
+        case .reinitialize: handleReinitCommand(of: member, document)
         }
     }
 
     /// The answer to a command, and the new cluster document (the cluster's shared state) to propose through
     /// Raft. `next` is nil if the command changes nothing.
-    private typealias Plan = (answer: CommandAnswer, next: ClusterDocument?)
+    private typealias MemberCommandPlan = (answer: CommandAnswer, next: ClusterDocument?)
 
     /// Returns a message that says which temporary condition prevents a membership change now, or nil if a
     /// change can begin.
@@ -56,59 +58,69 @@ extension Node {
         if document.isChangingVoters || !canPropose {
             return CommandAnswer.notNow("another change of the cluster's configuration is still in progress")
         }
-        return document.members.first(where: \.isLeaving).map { CommandAnswer.notNow("\($0.id) is being removed") }
+        return document.members.first(where: \.isLeaving).map {
+            CommandAnswer.notNow("\($0.id) is being removed")
+        }
     }
 
     func isDocumentChanging(_ document: ClusterDocument) -> Bool {
         document.isChangingVoters || !raft.canPropose
     }
 
-    mutating func judgeRemoval(of member: MemberID, _ document: ClusterDocument) -> CommandAnswer {
+    private mutating func handleRemoveMemberCommand(of member: MemberID, _ document: ClusterDocument)
+        -> CommandAnswer
+    {
         let (answer, next) = planRemoval(of: member, document, leader: me)
         guard let next else { return answer }
         record(
             .memberLeaving, .notice, "\(member) is being removed from the cluster at an operator's request")
-        drive(.propose(next))
+        stepRaft(.propose(next))
         return answer
     }
 
-    mutating func judgeVoteTaken(from member: MemberID, _ document: ClusterDocument) -> CommandAnswer {
+    private mutating func handleDemoteVoterCommand(from member: MemberID, _ document: ClusterDocument)
+        -> CommandAnswer
+    {
         let (answer, next) = planDemotion(of: member, document, leader: me)
         guard let next else { return answer }
         record(.voteTaken, .notice, "\(member) is being made a non-voter at an operator's request")
-        drive(.propose(next))
+        stepRaft(.propose(next))
         return answer
     }
 
     /// Predicts the leader's answer to `matriarch member remove`, from this node's copy of the cluster
     /// document and the status reports that this node has received.
-    public func previewRemoval(of member: MemberID) -> MemberPreview {
+    public func previewRemoval(of member: MemberID) -> MemberCommandPreview {
         preview { planRemoval(of: member, $0, leader: $1) }
     }
 
     /// Predicts the leader's answer to `matriarch member demote-voter`, from this node's copy of the cluster
     /// document and the status reports that this node has received.
-    public func previewDemotion(of member: MemberID) -> MemberPreview {
+    public func previewDemotion(of member: MemberID) -> MemberCommandPreview {
         preview { planDemotion(of: member, $0, leader: $1) }
     }
 
-    private func preview(_ plan: (ClusterDocument, _ leader: MemberID) -> Plan) -> MemberPreview {
-        guard let document else { return MemberPreview(answer: .tryAgain("no cluster yet")) }
-        guard let leader = raft.leader, !raft.isForsaken else {
-            return MemberPreview(
+    private func preview(_ plan: (ClusterDocument, _ leader: MemberID) -> MemberCommandPlan)
+        -> MemberCommandPreview
+    {
+        guard let document else { return MemberCommandPreview(answer: .tryAgain("no cluster yet")) }
+        guard let leader = raft.leader, !raft.hasLeaderTimedOut else {
+            return MemberCommandPreview(
                 answer: .tryAgain("the cluster has no leader at the moment: see `matriarch status`"))
         }
         let (answer, next) = plan(document, leader)
         guard let next, let voters = voters(of: next, leader: leader) else {
-            return MemberPreview(answer: answer)
+            return MemberCommandPreview(answer: answer)
         }
-        return MemberPreview(
+        return MemberCommandPreview(
             answer: answer,
             endsFailover: document.canFailOver(with: document.voters.current)
                 && !next.canFailOver(with: voters))
     }
 
-    private func planRemoval(of member: MemberID, _ document: ClusterDocument, leader: MemberID) -> Plan {
+    private func planRemoval(of member: MemberID, _ document: ClusterDocument, leader: MemberID)
+        -> MemberCommandPlan
+    {
         guard document.member(member) != nil else { return (document.refusal(ofStranger: member), nil) }
         if member == leader || member == document.primary?.member {
             return (
@@ -127,7 +139,9 @@ extension Node {
         return (CommandAnswer(verdict: .accepted, lines: lines, target: member), next)
     }
 
-    private func planDemotion(of member: MemberID, _ document: ClusterDocument, leader: MemberID) -> Plan {
+    private func planDemotion(of member: MemberID, _ document: ClusterDocument, leader: MemberID)
+        -> MemberCommandPlan
+    {
         guard let record = document.member(member) else { return (document.refusal(ofStranger: member), nil) }
         if member == leader || member == document.primary?.member {
             return (
@@ -153,7 +167,9 @@ extension Node {
         return quorumLost(with: next, leader: leader).map { .refused($0) }
     }
 
-    mutating func judgeVote(for member: MemberID, _ document: ClusterDocument) -> CommandAnswer {
+    private mutating func handlePromoteVoterCommand(for member: MemberID, _ document: ClusterDocument)
+        -> CommandAnswer
+    {
         guard let record = document.member(member) else { return document.refusal(ofStranger: member) }
         if record.isProxy { return .refused("\(member) is a proxy: it never votes") }
         if record.isDelayed {
@@ -171,7 +187,7 @@ extension Node {
         if document.voters.contains(member) {
             // An operator demoted this member earlier, but the member is still a voter, for example because
             // it is the primary. Cancelling the demotion is enough to let the member keep its vote.
-            drive(.propose(document.changing(member) { $0.ballot = .preferred }))
+            stepRaft(.propose(document.changing(member) { $0.ballot = .preferred }))
             return CommandAnswer(verdict: .accepted, lines: ["\(member) keeps its vote"], target: member)
         }
         if let refusal = refusalToVote(record) { return refusal }
@@ -191,12 +207,14 @@ extension Node {
                     + "\(others.joined(separator: " or ")) with `matriarch member demote-voter NODE`")
         }
         self.record(.voteGiven, .notice, "\(member) is being made a voter at an operator's request")
-        drive(.propose(next))
+        stepRaft(.propose(next))
         let names = grown.map(\.name).joined(separator: ", ")
         return CommandAnswer(verdict: .accepted, lines: ["voters become \(names)"], target: member)
     }
 
-    mutating func judgeReinit(of member: MemberID, _ document: ClusterDocument) -> CommandAnswer {
+    private mutating func handleReinitCommand(of member: MemberID, _ document: ClusterDocument)
+        -> CommandAnswer
+    {
         guard let record = document.member(member) else { return document.refusal(ofStranger: member) }
         if member == me || member == document.primary?.member, !view.followsSource {
             return .refused("\(member) is the primary: run `matriarch switchover` first")
@@ -206,7 +224,8 @@ extension Node {
         if member == document.upgrade?.reserve, let reason = document.unfinishedUpgrade {
             return .refused(reason)
         }
-        guard let heard = member == me ? ownReport() : peers.report(of: member)?.report, isReachable(member) else {
+        guard let heard = member == me ? ownReport() : peers.report(of: member)?.report, isReachable(member)
+        else {
             return .refused("\(member) is not reachable: start it first")
         }
         if [.cloning, .rewinding, .joining].contains(heard.dataState), heard.state != .failed {
@@ -222,7 +241,7 @@ extension Node {
         // external primary. The other members share the leader's old history. Incrementing the counter makes
         // each of them compare its WAL with its upstream's WAL.
         if member == me, hasLeftSourceHistory { next.sourceReplacements += 1 }
-        drive(.propose(next))
+        stepRaft(.propose(next))
         return CommandAnswer(
             verdict: .accepted,
             lines: ["\(member) will be cloned again; it can't be promoted until the clone is complete"],

@@ -5,7 +5,7 @@ public import Consensus
 /// (the identifier of its state directory) is not admitted again, unless `leftBehind` is set.
 public struct RemovedMember: Hashable, Codable, Sendable {
     public var id: MemberID
-    public var instance: Instance
+    public var instance: StateDirectoryID
     public var incarnation: Int
     /// The member's last record if `matriarch quorum force` dropped the member, and nil after an ordinary
     /// removal (protocol: A new generation). The leader uses the address in the record to notify the dropped

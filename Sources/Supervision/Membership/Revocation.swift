@@ -7,7 +7,7 @@ public import Consensus
 /// them must not lock out the others.
 struct RevokedKey: Hashable, Codable, Sendable {
     var member: MemberID
-    var instance: Instance
+    var instance: StateDirectoryID
     var fingerprint: String
 
     /// The maximum number of revoked keys that the cluster remembers. Beyond this number, the oldest entries

@@ -68,7 +68,7 @@ extension Node {
     /// The voters that remain after dropping each voter that lost its state directory and is asking to join
     /// with a new one. Nil if there is no such voter, if no voter would remain, or while another change is in
     /// progress.
-    var retiringVoters: [MemberID]? {
+    fileprivate var retiringVoters: [MemberID]? {
         guard isClusterSettled, let document else { return nil }
         let back = pendingJoins.map(\.member).filter { joining in
             guard let known = document.instance(of: joining.id) else { return false }
@@ -81,7 +81,7 @@ extension Node {
     /// The next member whose removal can be completed: it is marked as leaving, is no longer a voter, and is
     /// no longer a synchronous standby that a failover may depend on. Nil if there is no such member, or
     /// while another change is in progress.
-    var nextRemoval: MemberID? {
+    fileprivate var nextRemoval: MemberID? {
         guard isClusterSettled, let document else { return nil }
         return document.members.first { member in
             member.isLeaving && !document.voters.contains(member.id) && !document.countsOn(member.id)
@@ -91,7 +91,7 @@ extension Node {
     /// A better set of voters than the current one: either a larger odd set, or a set that keeps its majority
     /// when any one zone fails. Nil if the members allow no better set, or while the cluster is paused or
     /// being changed. The failure of a member never causes a change of the voters.
-    var grownVoters: [MemberID]? {
+    fileprivate var grownVoters: [MemberID]? {
         guard isClusterSettled, !isPaused, let document else { return nil }
         return voters(grownIn: document)
     }
@@ -121,7 +121,7 @@ extension Node {
 
     /// The largest odd set of voters that leaves out the members that must not vote. Non-voters replace those
     /// members where possible. Nil if all voters may stay, or while another change is in progress.
-    var shrunkVoters: [MemberID]? {
+    fileprivate var shrunkVoters: [MemberID]? {
         guard isClusterSettled, let document else { return nil }
         return voters(of: document)
     }
@@ -168,7 +168,7 @@ extension Node {
     /// The voters with which to finish a Raft joint configuration, or nil if no change of voters is in
     /// progress. Normally these are the new voters. They are the previous voters if a vote was lent to a
     /// switchover target that is not going to become the primary.
-    var concludedVoters: [MemberID]? {
+    fileprivate var concludedVoters: [MemberID]? {
         guard let document, let next = document.voters.next else { return nil }
         guard let loan = document.loan else { return next }
         let lent = next == loan.before ? document.voters.current : next

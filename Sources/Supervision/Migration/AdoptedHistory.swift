@@ -11,11 +11,12 @@ public struct TimelineFork: Hashable, Codable, Sendable {
         (self.parent, self.child, self.lsn) = (parent, child, lsn)
     }
 
-    /// Returns the cluster's record (`Lineage`) of this timeline switch. The promotion happened before the
+    /// Returns the cluster's record (`TimelineRecord`) of this timeline switch. The promotion happened before the
     /// cluster adopted the data, so the record gets epoch 0. An epoch is the Raft term of a promotion, and no
     /// leader has term 0.
-    fileprivate func lineage(of member: MemberID) -> Lineage {
-        Lineage(epoch: 0, timeline: child, parent: parent, switchLSN: lsn, member: member, status: .open)
+    fileprivate func lineage(of member: MemberID) -> TimelineRecord {
+        TimelineRecord(
+            epoch: 0, timeline: child, parent: parent, switchLSN: lsn, member: member, status: .open)
     }
 }
 
@@ -34,7 +35,7 @@ extension ClusterDocument {
     ) {
         let known = forks.last?.child == timeline ? forks.suffix(Self.mostAdoptedForks) : []
         let root = known.first?.parent ?? timeline
-        lineages = [Lineage(epoch: 0, timeline: root, parent: nil, member: member, status: .open)]
+        lineages = [TimelineRecord(epoch: 0, timeline: root, parent: nil, member: member, status: .open)]
         lineages += known.map { $0.lineage(of: member) }
         lineages[lineages.count - 1].epoch = epoch
         maximumTimeline = timeline
@@ -43,7 +44,7 @@ extension ClusterDocument {
     /// Returns the timeline switches in an adopted standby's history (`forks`) that are not in the cluster's
     /// history, or nil if there are none. A switch to a timeline number that the cluster also uses is
     /// included if its parent timeline or LSN differs.
-    func branchesUnknown(among forks: [TimelineFork], of member: MemberID) -> [Lineage]? {
+    func branchesUnknown(among forks: [TimelineFork], of member: MemberID) -> [TimelineRecord]? {
         let oldest = activeLineages.last?.timeline ?? 0
         let unknown = forks.filter { fork in
             let known = lineage(fork.child)

@@ -9,7 +9,9 @@ extension Rule {
         name: "announce-release",
         why: "The cluster is being released. The leader's agent exits only after Postgres has stopped "
             + "on all reachable members.",
-        applies: { $0.view.isReleased && $0.isLeader && !$0.fence.isAlive && !$0.membersStillRunning.isEmpty },
+        applies: {
+            $0.view.isReleased && $0.isLeader && !$0.fence.isPostgresAlive && !$0.membersStillRunning.isEmpty
+        },
         action: { node in
             let names = node.membersStillRunning.map(\.name).joined(separator: ", ")
             return .wait("the cluster is released: waiting for \(names) to stop")
@@ -23,7 +25,7 @@ extension Node {
         } ?? []
     }
 
-    mutating func judgeRelease(dryRun: Bool, _ document: ClusterDocument) -> CommandAnswer {
+    mutating func handleReleaseCommand(dryRun: Bool, _ document: ClusterDocument) -> CommandAnswer {
         if let reason = changesBlocked(document) { return .tryAgain(reason) }
         if let reason = document.unfinishedUpgrade { return .refused(reason) }
         guard isOpen, isClusterSettled else {
@@ -45,7 +47,7 @@ extension Node {
                 .clusterReleased, .warning,
                 "the cluster is released from Matriarch's control. Postgres stops on all members. "
                     + "When you start it again yourself, \(me) will be the primary")
-            drive(.propose(next))
+            stepRaft(.propose(next))
         }
         return CommandAnswer(verdict: .accepted, lines: lines, target: me)
     }

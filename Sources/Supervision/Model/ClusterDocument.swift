@@ -19,17 +19,17 @@ public struct ClusterDocument: RegisterDocument {
         var voters: Voters
         var primaryRegion: String
         var leaseMilliseconds: Int64
-        var durability: Durability
+        var durability: SyncQuorum
         var maximumLagOnFailover: UInt64
         var primary: PrimaryRecord?
-        var lineages: [Lineage]
+        var lineages: [TimelineRecord]
         var maximumTimeline: Timeline
         var switchover: SwitchoverIntent?
         var loan: VoteLoan?
-        var pause: Pause?
+        var pause: FailoverPause?
         var credentials: Credentials
         /// The times that an operator accepted a possible loss of data. It is nil until the first time.
-        var overrides: [Override]?
+        var overrides: [OperatorOverride]?
         /// The cascading standbys of the regions. It is nil until the first cascading standby is chosen.
         var relays: [MemberID]?
         /// The Postgres settings that all members share. It is nil while there are none.
@@ -37,17 +37,17 @@ public struct ClusterDocument: RegisterDocument {
         var wantedLeaseMilliseconds: Int64?
         /// The revoked certificate keys of removed members. It is nil while there are none.
         var revokedKeys: [RevokedKey]?
-        var security: Security?
-        var accessPassage: AccessPassage?
+        var security: SecurityConfiguration?
+        var accessPassage: AccessRuleTransition?
         /// The members whose proxies may not yet use the source addresses that the access rules need. It is
         /// nil while there are none.
         var unaliased: [MemberID]?
         var backup: BackupPolicy?
-        var backupRecord: BackupRecord?
+        var backupRecord: RepositorySummary?
         var backupVerification: BackupVerification?
-        var secondBackups: Backups?
+        var secondBackups: RepositoryState?
         /// The standbys that stream from the member in their `replicatefrom` tag, or nil if there are none.
-        var cascades: [Cascade]?
+        var cascades: [CascadeAssignment]?
         /// The commands that are scheduled for a later time. It is nil while there are none.
         var scheduled: [ScheduledCommand]?
         /// Whether an operator has ended Matriarch's management of the cluster. Nil means false.
@@ -62,12 +62,12 @@ public struct ClusterDocument: RegisterDocument {
         /// Whether the setting `proxy_sessions` is `keep`. Nil means `close`.
         var keepsSessions: Bool?
         var source: StandbySource?
-        var formerSource: [SourceLogin.Host]?
+        var formerSource: [SourceConnectionSettings.Host]?
         var formerSourceRole: String?
-        var demotion: SourceLogin?
+        var demotion: SourceConnectionSettings?
         var sourceSince: Term?
         var sourceReplacements: Int?
-        var partner: SourceLogin?
+        var partner: SourceConnectionSettings?
         /// See `ClusterDocument.keepsOperatorPassword`. It is nil unless the cluster has been a standby
         /// cluster.
         var keepsOperatorPassword: Bool?
@@ -136,7 +136,7 @@ public struct ClusterDocument: RegisterDocument {
         get { cell[0].leaseMilliseconds }
         set { cell[0].leaseMilliseconds = newValue }
     }
-    public var durability: Durability {
+    public var durability: SyncQuorum {
         get { cell[0].durability }
         set { cell[0].durability = newValue }
     }
@@ -149,7 +149,7 @@ public struct ClusterDocument: RegisterDocument {
         set { cell[0].primary = newValue }
     }
     /// The records of past promotions and their timelines, oldest first. At least the newest 64 are kept.
-    public var lineages: [Lineage] {
+    public var lineages: [TimelineRecord] {
         get { cell[0].lineages }
         set { cell[0].lineages = newValue }
     }
@@ -167,7 +167,7 @@ public struct ClusterDocument: RegisterDocument {
         get { cell[0].loan }
         set { cell[0].loan = newValue }
     }
-    public var pause: Pause? {
+    public var pause: FailoverPause? {
         get { cell[0].pause }
         set { cell[0].pause = newValue }
     }
@@ -176,7 +176,7 @@ public struct ClusterDocument: RegisterDocument {
         set { cell[0].credentials = newValue }
     }
     /// A record of each time that an operator accepted a possible loss of data, the newest last.
-    public var overrides: [Override] {
+    public var overrides: [OperatorOverride] {
         get { cell[0].overrides ?? [] }
         set { cell[0].overrides = newValue }
     }
@@ -206,13 +206,13 @@ public struct ClusterDocument: RegisterDocument {
     }
     /// The cluster's access rules and keys. It is nil in a cluster that was created by release 0.2, until an
     /// operator enables a security feature.
-    public var security: Security? {
+    public var security: SecurityConfiguration? {
         get { cell[0].security }
         set { cell[0].security = newValue }
     }
     /// The stored record of an unfinished change of the access rules. The record may be outdated; `passage`
     /// returns it only while it applies to the current revision of `security`.
-    var accessPassage: AccessPassage? {
+    var accessPassage: AccessRuleTransition? {
         get { cell[0].accessPassage }
         set { cell[0].accessPassage = newValue }
     }
@@ -228,7 +228,7 @@ public struct ClusterDocument: RegisterDocument {
         get { cell[0].backup }
         set { cell[0].backup = newValue }
     }
-    public var backupRecord: BackupRecord? {
+    public var backupRecord: RepositorySummary? {
         get { cell[0].backupRecord }
         set { cell[0].backupRecord = newValue }
     }
@@ -238,11 +238,11 @@ public struct ClusterDocument: RegisterDocument {
     }
     /// The stored state of the second backup repository. `backups(_:)` returns this state only while a first
     /// repository is configured too.
-    var secondBackups: Backups? {
+    var secondBackups: RepositoryState? {
         get { cell[0].secondBackups }
         set { cell[0].secondBackups = newValue }
     }
-    var cascades: [Cascade] {
+    var cascades: [CascadeAssignment] {
         get { cell[0].cascades ?? [] }
         set { cell[0].cascades = newValue.isEmpty ? nil : newValue }
     }
@@ -286,7 +286,7 @@ public struct ClusterDocument: RegisterDocument {
     }
     /// The hosts that the setting `standby_source` has listed ever since this cluster was promoted. Such a
     /// leftover setting does not block writes.
-    var formerSource: [SourceLogin.Host]? {
+    var formerSource: [SourceConnectionSettings.Host]? {
         get { cell[0].formerSource }
         set { cell[0].formerSource = newValue }
     }
@@ -298,7 +298,7 @@ public struct ClusterDocument: RegisterDocument {
     }
     /// The login for the other site while this cluster is being demoted to a standby cluster; otherwise nil.
     /// While it is set, no primary may accept writes. It moves to `source` once the other site is promoted.
-    public var demotion: SourceLogin? {
+    public var demotion: SourceConnectionSettings? {
         get { cell[0].demotion }
         set { cell[0].demotion = newValue }
     }
@@ -316,7 +316,7 @@ public struct ClusterDocument: RegisterDocument {
     }
     /// The login for the other site, from which this cluster replicated, or was about to replicate, before
     /// this cluster was promoted.
-    var partner: SourceLogin? {
+    var partner: SourceConnectionSettings? {
         get { cell[0].partner }
         set { cell[0].partner = newValue }
     }
@@ -360,20 +360,20 @@ public struct ClusterDocument: RegisterDocument {
     public var lease: Duration { .milliseconds(leaseMilliseconds) }
     public var recipients: [MemberID] { members.map(\.id) }
     public var primaryMember: MemberID? { primary?.member }
-    public func instance(of member: MemberID) -> Instance? { self.member(member)?.instance }
+    public func instance(of member: MemberID) -> StateDirectoryID? { self.member(member)?.instance }
     public func member(_ id: MemberID) -> Member? { cell[0].members.first { $0.id == id } }
 
     public init(
         clusterID: String, clusterName: String, members: [Member], voters: Voters, primaryRegion: String,
         lease: Duration, maximumLagOnFailover: UInt64, credentials: Credentials,
-        synchronousMode: Durability.Mode = .off
+        synchronousMode: SyncQuorum.Mode = .off
     ) {
         cell = [
             Content(
                 clusterID: clusterID, clusterName: clusterName, generation: 1,
                 members: members.sorted { $0.id < $1.id }, removed: [], voters: voters,
                 primaryRegion: primaryRegion, leaseMilliseconds: lease.milliseconds,
-                durability: Durability(mode: synchronousMode, current: .init([])),
+                durability: SyncQuorum(mode: synchronousMode, current: .init([])),
                 maximumLagOnFailover: maximumLagOnFailover, lineages: [], maximumTimeline: 0,
                 credentials: credentials)
         ]

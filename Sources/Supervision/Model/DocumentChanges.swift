@@ -7,10 +7,12 @@ extension ClusterDocument {
     /// Returns a copy of the document that reserves a new timeline for `member` and records `member` as the
     /// primary. Earlier reservations whose promotions were never seen to succeed are marked `burnt`, so that
     /// no member follows them.
-    func reserving(for member: MemberID, term: Term, from position: Position) -> ClusterDocument {
+    func reserving(for member: MemberID, term: Term, from position: WALPosition) -> ClusterDocument {
         var next = self
         for index in next.lineages.indices where next.lineages[index].status == .reserved {
-            if isUnopenedTip(position, of: member), next.lineages[index].timeline == position.timeline {
+            if isOnUnconfirmedTimeline(position, of: member),
+                next.lineages[index].timeline == position.timeline
+            {
                 // The member is already on this timeline, from an earlier promotion whose success was never
                 // recorded. That timeline becomes the parent of the new timeline.
                 next.lineages[index].status = .open
@@ -21,7 +23,7 @@ extension ClusterDocument {
         }
         next.maximumTimeline += 1
         next.append(
-            Lineage(
+            TimelineRecord(
                 epoch: term, timeline: next.maximumTimeline, parent: position.timeline, member: member,
                 startLSN: position.lsn, status: .reserved))
         next.primary = PrimaryRecord(member: member, epoch: term, timeline: next.maximumTimeline)

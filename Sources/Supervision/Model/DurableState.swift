@@ -26,7 +26,7 @@ public enum DataState: String, Hashable, Codable, Sendable {
 
 /// The role that this member was about to give its Postgres. The agent stores the value on disk, and reads it
 /// after a crash to learn what it was doing.
-public enum Intent: Hashable, Codable, Sendable {
+public enum PostgresRoleIntent: Hashable, Codable, Sendable {
     case standby
     case founding(attempt: Term)
     case promoting(epoch: Term, timeline: Timeline)
@@ -35,13 +35,13 @@ public enum Intent: Hashable, Codable, Sendable {
 }
 
 /// What a member stores on disk about the state of its own Postgres data directory.
-public struct DataRecord: Hashable, Codable, Sendable {
+public struct LocalDataRecord: Hashable, Codable, Sendable {
     public var state: DataState = .none
     public var frozenTerm: Term = 0
-    public var intent: Intent = .standby
+    public var intent: PostgresRoleIntent = .standby
     /// The range of the old data's WAL that is not part of the cluster's history. It is set only during a
     /// clone or a rewind.
-    public var divergence: Divergence?
+    public var divergence: WALDivergence?
     /// How many of the clones that operators have requested for this member have been started. Nil means
     /// none.
     public var copiesBegun: Int?
@@ -50,7 +50,7 @@ public struct DataRecord: Hashable, Codable, Sendable {
     public var isStray: Bool?
     /// The promotions that this member knows of and that are not part of the cluster's history, for example
     /// after an operator forced a new quorum (protocol: A new generation). It is nil if there are none.
-    public var lostBranches: [Lineage]?
+    public var lostBranches: [TimelineRecord]?
     /// The Postgres system identifier of the data that a major upgrade most recently began to install on this
     /// member.
     public var system: UInt64?
@@ -66,10 +66,10 @@ public struct DataRecord: Hashable, Codable, Sendable {
 /// value is saved in a single write.
 public struct DurableState: Hashable, Codable, Sendable {
     public var formatVersion = 1
-    public var instance: Instance
+    public var instance: StateDirectoryID
     public var member: MemberID
     public var hard = HardState<ClusterDocument>()
-    public var data = DataRecord()
+    public var data = LocalDataRecord()
     /// The only proposal to bootstrap a cluster that this member has agreed to, or nil if it has agreed to
     /// none (protocol: Bootstrap).
     public var grant: BootstrapProposal?
@@ -78,18 +78,18 @@ public struct DurableState: Hashable, Codable, Sendable {
     /// The highest state-file `sequence` that this member has seen of each peer, which reveals a peer whose
     /// state was rolled back. A change to this list causes no write of its own, and is saved with the next
     /// write.
-    public var witnesses: [SeenSequence] = []
+    public var witnesses: [ObservedStateSequence] = []
     /// The cluster to which the node belonged before it discarded its state, or nil if it never did. A node
     /// with an origin never bootstraps a new cluster.
-    public var origin: Belonging?
+    public var origin: FormerMembership?
     /// The one agent process of each voter with which this member takes part in elections after voters have
     /// moved to new addresses. See `Node.storedBinding`.
-    var binding: Relocation.Binding?
+    var binding: VoterAddressChange.ElectionParticipants?
     /// The address at which the original machine answered, once this machine was found to be a copy of it;
     /// otherwise nil.
     var duplicateOf: PeerAddress?
 
-    public init(instance: Instance, member: MemberID) {
+    public init(instance: StateDirectoryID, member: MemberID) {
         self.instance = instance
         self.member = member
     }
@@ -97,7 +97,7 @@ public struct DurableState: Hashable, Codable, Sendable {
 
 /// What a node remembers when it discards its state: the ID of its cluster, and the peers that it can ask to
 /// admit it again.
-public struct Belonging: Hashable, Codable, Sendable {
+public struct FormerMembership: Hashable, Codable, Sendable {
     public var cluster: String
     public var peers: [PeerAddress]
 }

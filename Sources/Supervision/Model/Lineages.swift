@@ -2,7 +2,7 @@ public import Consensus
 
 /// How a WAL position relates to the timeline history that the cluster document (the replicated cluster
 /// state) records (protocol: Positions; Rejoining).
-public enum Standing: Hashable, Sendable {
+public enum HistoryRelation: Hashable, Sendable {
     /// The position is on the cluster's current timeline.
     case current
     /// The position is on an ancestor of the current timeline, at or before the point where the history
@@ -16,16 +16,16 @@ public enum Standing: Hashable, Sendable {
 
 /// A range of a member's WAL that is not part of the cluster's timeline history, such as the WAL that a
 /// failed primary never sent to a standby (protocol: Rejoining).
-public struct Divergence: Hashable, Codable, Sendable, CustomStringConvertible {
+public struct WALDivergence: Hashable, Codable, Sendable, CustomStringConvertible {
     /// The maximum number of bytes of diverged WAL that a member saves, counted from the fork.
     public static let keptBytes: UInt64 = 1 << 30
 
     /// The last position of the member's WAL that is still part of the cluster's history.
-    public var fork: Position
+    public var fork: WALPosition
     /// The end of the diverged WAL.
-    public var end: Position
+    public var end: WALPosition
 
-    public init(fork: Position, end: Position) {
+    public init(fork: WALPosition, end: WALPosition) {
         self.fork = fork
         self.end = end
     }
@@ -39,18 +39,20 @@ public struct Divergence: Hashable, Codable, Sendable, CustomStringConvertible {
 /// Queries on the cluster's timeline history. A lineage is the record of one promotion and its timeline. It
 /// is *reserved* before the promotion, and *open* once the promotion has succeeded.
 extension ClusterDocument {
-    public func lineage(_ timeline: Timeline) -> Lineage? { lineages.first { $0.timeline == timeline } }
+    public func lineage(_ timeline: Timeline) -> TimelineRecord? {
+        lineages.first { $0.timeline == timeline }
+    }
 
     /// The record of the timeline of the current primary, or of the last primary if there is none now.
-    public var currentLineage: Lineage? { primary.flatMap { lineage($0.timeline) } }
+    public var currentLineage: TimelineRecord? { primary.flatMap { lineage($0.timeline) } }
 
     /// Whether the promotion of the recorded primary has succeeded, so that standbys may follow its timeline.
     public var hasOpenPrimary: Bool { currentLineage?.status == .open }
 
     /// The timelines that form the cluster's history: the current timeline and its ancestors, newest first.
     /// If the latest promotion has not been seen to succeed, the list begins with the parent of its timeline.
-    public var activeLineages: [Lineage] {
-        var chain: [Lineage] = []
+    public var activeLineages: [TimelineRecord] {
+        var chain: [TimelineRecord] = []
         var next = currentLineage
         if let reserved = next, reserved.status != .open { next = reserved.parent.flatMap(lineage) }
         while let lineage = next, chain.count <= lineages.count {
@@ -72,21 +74,21 @@ extension ClusterDocument {
     ///
     /// No other member can be more advanced, because `member` has the parent timeline's WAL up to the fork,
     /// and no client wrote after the fork.
-    public func isUnopenedTip(_ position: Position, of member: MemberID) -> Bool {
+    public func isOnUnconfirmedTimeline(_ position: WALPosition, of member: MemberID) -> Bool {
         guard let lineage = currentLineage, lineage.status == .reserved else { return false }
         return lineage.member == member && lineage.timeline == position.timeline
     }
 
     /// Whether all the WAL of `member`, which ends at `position`, is part of the history that the cluster
     /// will continue.
-    func counts(_ position: Position, of member: MemberID) -> Bool {
-        switch standing(of: position) {
+    func counts(_ position: WALPosition, of member: MemberID) -> Bool {
+        switch historyRelation(of: position) {
         case .current, .ancestor: true
-        case .diverged, .unknown: isUnopenedTip(position, of: member)
+        case .diverged, .unknown: isOnUnconfirmedTimeline(position, of: member)
         }
     }
 
-    public func standing(of position: Position) -> Standing {
+    public func historyRelation(of position: WALPosition) -> HistoryRelation {
         let chain = activeLineages
         guard let index = chain.firstIndex(where: { $0.timeline == position.timeline }) else {
             return lineage(position.timeline) == nil ? .unknown : .diverged
@@ -99,8 +101,8 @@ extension ClusterDocument {
     /// Returns the LSN up to which WAL that ends at `position` agrees with the cluster's history. WAL after
     /// the fork, which is usually an incomplete record, does not count. Returns nil if the document does not
     /// know the timeline.
-    func historyHeld(by position: Position) -> LSN? {
-        switch standing(of: position) {
+    func lastSharedLSN(by position: WALPosition) -> LSN? {
+        switch historyRelation(of: position) {
         case .current, .ancestor: position.lsn
         case .diverged: divergence(of: position)?.fork.lsn
         case .unknown: nil
@@ -112,7 +114,7 @@ extension ClusterDocument {
     ///
     /// - Parameter lost: Promotions that the document does not record, or whose timeline IDs the document
     ///   uses for other promotions.
-    public func divergence(of position: Position, knowing lost: [Lineage] = []) -> Divergence? {
+    public func divergence(of position: WALPosition, knowing lost: [TimelineRecord] = []) -> WALDivergence? {
         let chain = activeLineages
         var (timeline, end) = (position.timeline, position.lsn)
         for _ in 0...(lineages.count + lost.count) {
@@ -120,8 +122,8 @@ extension ClusterDocument {
             if branch == nil, let index = chain.firstIndex(where: { $0.timeline == timeline }) {
                 let left = index > 0 ? chain[index - 1].switchLSN : end
                 guard let left, left < position.lsn || timeline != position.timeline else { return nil }
-                return Divergence(
-                    fork: Position(timeline: timeline, lsn: min(left, end)), end: position)
+                return WALDivergence(
+                    fork: WALPosition(timeline: timeline, lsn: min(left, end)), end: position)
             }
             guard let lineage = branch ?? lineage(timeline), let parent = lineage.parent,
                 let start = lineage.switchLSN ?? lineage.startLSN
@@ -133,7 +135,7 @@ extension ClusterDocument {
 
     /// Whether `left` is further along the cluster's history than `right`. The result is meaningful only if
     /// neither position has diverged from that history.
-    public func isFresher(_ left: Position, than right: Position) -> Bool {
+    public func isFresher(_ left: WALPosition, than right: WALPosition) -> Bool {
         let leftEpoch = lineage(left.timeline)?.epoch ?? 0
         let rightEpoch = lineage(right.timeline)?.epoch ?? 0
         return (leftEpoch, left.lsn) > (rightEpoch, right.lsn)
@@ -141,7 +143,7 @@ extension ClusterDocument {
 
     /// Returns the member whose position is furthest along the cluster's history, or nil if `held` is empty.
     /// If several members are equal, the first of them wins.
-    func freshest(of held: [(MemberID, Position)]) -> (member: MemberID, position: Position)? {
+    func freshest(of held: [(MemberID, WALPosition)]) -> (member: MemberID, position: WALPosition)? {
         guard var best = held.first else { return nil }
         for line in held where isFresher(line.1, than: best.1) { best = line }
         return (member: best.0, position: best.1)
@@ -150,16 +152,16 @@ extension ClusterDocument {
     /// The furthest position on the current timeline at which a promotion began that was never seen to
     /// succeed. It is nil if there was no such promotion. The cluster's history reaches at least this far,
     /// because the chosen member held that much WAL, even though its own WAL has diverged since.
-    public var furthestReservation: Position? {
+    public var furthestReservation: WALPosition? {
         guard let active = activeLineages.first else { return nil }
         let starts = lineages.filter { $0.status != .open && $0.parent == active.timeline }
             .compactMap(\.startLSN)
-        return starts.max().map { Position(timeline: active.timeline, lsn: $0) }
+        return starts.max().map { WALPosition(timeline: active.timeline, lsn: $0) }
     }
 
     /// Adds the record of a promotion. If there are then more than 128 records, removes the oldest, but never
     /// the newest 64 of `activeLineages`.
-    public mutating func append(_ lineage: Lineage) {
+    public mutating func append(_ lineage: TimelineRecord) {
         let kept = activeLineages.prefix(64).map(\.timeline)
         lineages.append(lineage)
         while lineages.count > 128,
@@ -171,5 +173,8 @@ extension ClusterDocument {
 
     /// Returns whether `lineage` is the timeline on which the cluster started, as opposed to a timeline that
     /// the cluster created by promoting a member.
-    func isFirst(_ lineage: Lineage) -> Bool { lineage.parent.flatMap(self.lineage)?.epoch ?? 0 == 0 }
+    func isFirst(_ lineage: TimelineRecord) -> Bool { lineage.parent.flatMap(self.lineage)?.epoch ?? 0 == 0 }
+
+    /// The member that was the primary on the parent of the current timeline; nil if there is none.
+    var formerPrimary: MemberID? { currentLineage?.parent.flatMap { lineage($0) }?.member }
 }

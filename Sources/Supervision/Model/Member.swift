@@ -10,7 +10,7 @@ public struct Member: Hashable, Codable, Sendable {
     }
 
     /// An operator's preference for whether the member should be a voter (protocol: Joining and voters).
-    public enum Ballot: String, Hashable, Codable, Sendable {
+    public enum VotingPreference: String, Hashable, Codable, Sendable {
         /// The cluster decides by itself whether the member is a voter.
         case automatic = "automatic"
         /// The member is chosen before other members when the cluster has room for another voter.
@@ -19,7 +19,7 @@ public struct Member: Hashable, Codable, Sendable {
     }
 
     public var id: MemberID
-    public var instance: Instance
+    public var instance: StateDirectoryID
     /// How many times a node has joined under this member's name. A node that loses its state directory joins
     /// again with the next number.
     public var incarnation: Int
@@ -32,7 +32,7 @@ public struct Member: Hashable, Codable, Sendable {
     public var tags: [String]
     /// The time at which the member joined, in seconds since 1970. It is used only for display.
     public var joined: Int64
-    public var ballot = Ballot.automatic
+    public var ballot = VotingPreference.automatic
     /// Whether an operator has requested the member's removal. The member first gives up its vote, and is
     /// then deleted from the cluster document.
     public var isLeaving = false
@@ -47,7 +47,8 @@ public struct Member: Hashable, Codable, Sendable {
     public var zone: String?
 
     public init(
-        id: MemberID, instance: Instance, incarnation: Int = 1, address: String, postgresPort: Int = 5433,
+        id: MemberID, instance: StateDirectoryID, incarnation: Int = 1, address: String,
+        postgresPort: Int = 5433,
         peerPort: Int = 5501, region: String, kind: Kind = .data, tags: [String] = [], joined: Int64 = 0
     ) {
         self.id = id
@@ -72,7 +73,11 @@ public struct Member: Hashable, Codable, Sendable {
     /// The member's kind as the setting `node_kind` spells it: `data`, `witness` or `proxy`.
     public var kindName: String { isProxy ? "proxy" : kind.rawValue }
 
-    public mutating func becomeProxy() { (kind, ballot, tags) = (.witness, .never, tags + [Member.proxyTag]) }
+    public mutating func becomeProxy() {
+        kind = .witness
+        ballot = .never
+        tags = tags + [Member.proxyTag]
+    }
 
     /// Whether the member may never become the primary. This is true for witnesses, and for members tagged
     /// `nofailover` or `priority=0`.
@@ -113,7 +118,7 @@ public struct Member: Hashable, Codable, Sendable {
     public static let synchronousPrefix = "matriarch:"
     /// The `application_name` of every connection that reads WAL for the member and may not use
     /// `synchronousName`, such as the walreceiver of a clone that is still catching up.
-    public var joiningName: String { "matriarch-join:\(Member.shortName(of: id))" }
+    public var joiningApplicationName: String { "matriarch-join:\(Member.shortName(of: id))" }
     /// The name of the physical replication slot that the other members keep for this member.
     public var slotName: String { Member.slotName(for: id) }
 

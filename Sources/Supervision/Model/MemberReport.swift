@@ -6,11 +6,11 @@ public struct MemberReport: Hashable, Codable, Sendable {
     public var dataState: DataState
     public var state: MemberState
     public var role: MemberRole
-    public var position: Position?
+    public var position: WALPosition?
     public var replayed: LSN?
     /// An upper bound for the end of the member's WAL, read from the files in pg_wal while replay has not
     /// reached the end yet. See `PostgresReport.endInFiles`.
-    public var endInFiles: Position?
+    public var endInFiles: WALPosition?
     /// The estimated time to replay the WAL that the member holds, in milliseconds. It is nil while unknown.
     public var replayMilliseconds: Int64?
     /// Whether slow work, such as WAL replay or a checkpoint, is making progress on the member. Nil means
@@ -104,10 +104,10 @@ public struct MemberReport: Hashable, Codable, Sendable {
     /// certificate. See `PostgresReport.showsOwnCertificate`.
     public var showsOwnCertificate: Bool?
     /// The position up to which the WAL archive is complete, as a primary last reported it.
-    public var archivedUpTo: Position?
+    public var archivedUpTo: WALPosition?
     /// The member's progress in a major upgrade of Postgres. It is nil unless an upgrade has begun and is
     /// neither finished nor rolled back.
-    public var upgrade: UpgradeProgress?
+    public var upgrade: StandbyUpgradeProgress?
     /// Whether the readiness checks have recently run against the member's running Postgres. It is nil from
     /// an agent before release 0.4.
     public var isProven: Bool?
@@ -119,7 +119,7 @@ public struct MemberReport: Hashable, Codable, Sendable {
     /// Whether the member's collations have failed their check, or must be checked again. See
     /// `PostgresReport.areCollationsUnchecked`.
     public var areCollationsUnchecked: Bool?
-    public var failedSources: [FailedSource]?
+    public var failedSources: [FailedReplicationSource]?
     /// Whether none of this member's replication connections works. If so, the fault is probably local, and
     /// `failedSources` does not count against the members that it lists.
     public var reachesNoSource: Bool?
@@ -128,13 +128,17 @@ public struct MemberReport: Hashable, Codable, Sendable {
     public var asksToRestart: Bool?
     /// The hosts in the `standby_source` setting of a data member. If the member has no such setting, the
     /// value is nil, or an empty list while the Raft leader has yet to record the cluster's former source.
-    public var sourceHosts: [SourceLogin.Host]?
+    public var sourceHosts: [SourceConnectionSettings.Host]?
 
     /// Clears the WAL positions and `streaming` if the member's data has a system identifier other than
     /// `system`. Does nothing if `system` is nil.
     mutating func keepPositions(of system: UInt64?) {
         guard let system, system != systemIdentifier else { return }
-        (position, replayed, endInFiles, archivedUpTo, streaming) = (nil, nil, nil, nil, false)
+        position = nil
+        replayed = nil
+        endInFiles = nil
+        archivedUpTo = nil
+        streaming = false
     }
 
     /// The approximate number of bytes that `problems` and `failingLines` add to a message.

@@ -4,7 +4,7 @@
 struct UnknownFields: Hashable, Sendable {
     private struct Field: Hashable, Sendable {
         var name: String
-        var value: UnknownValue
+        var value: JSONValue
     }
 
     /// The unknown fields, sorted by name.
@@ -15,7 +15,7 @@ struct UnknownFields: Hashable, Sendable {
     init(in decoder: any Decoder, besides isKnown: (String) -> Bool) throws {
         let container = try decoder.container(keyedBy: FieldName.self)
         for name in container.allKeys where !isKnown(name.stringValue) {
-            let value = try container.decode(UnknownValue.self, forKey: name)
+            let value = try container.decode(JSONValue.self, forKey: name)
             fields.append(Field(name: name.stringValue, value: value))
         }
         fields.sort { $0.name < $1.name }
@@ -38,15 +38,15 @@ private struct FieldName: CodingKey {
 }
 
 /// A JSON value of any type, which can be decoded and encoded again without knowing its schema.
-private enum UnknownValue: Hashable, Codable, Sendable {
+private enum JSONValue: Hashable, Codable, Sendable {
     case null
     case flag(Bool)
     case integer(Int64)
     case large(UInt64)
     case number(Double)
     case text(String)
-    case list([UnknownValue])
-    case fields([String: UnknownValue])
+    case list([JSONValue])
+    case fields([String: JSONValue])
 
     init(from decoder: any Decoder) throws {
         let value = try decoder.singleValueContainer()
@@ -62,10 +62,10 @@ private enum UnknownValue: Hashable, Codable, Sendable {
             self = .number(number)
         } else if let text = try? value.decode(String.self) {
             self = .text(text)
-        } else if let list = try? value.decode([UnknownValue].self) {
+        } else if let list = try? value.decode([JSONValue].self) {
             self = .list(list)
         } else {
-            self = .fields(try value.decode([String: UnknownValue].self))
+            self = .fields(try value.decode([String: JSONValue].self))
         }
     }
 

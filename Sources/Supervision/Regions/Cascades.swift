@@ -2,7 +2,7 @@ import Consensus
 
 /// Records that the standby `member` streams WAL from the standby `source` instead of from the primary, as
 /// requested by the member's `replicatefrom` tag (protocol: Relays).
-struct Cascade: Hashable, Codable, Sendable {
+struct CascadeAssignment: Hashable, Codable, Sendable {
     var member: MemberID
     var source: MemberID
     /// The primary's timeline when the cascade was set up. The cascade applies only on this timeline, so a
@@ -33,7 +33,7 @@ extension Node {
         guard view.hasCascades, isConfigured, let document, let end = postgres.report?.position?.lsn
         else { return }
         let members = document.cascades.map(\.member)
-        let starving = members.filter(isStarving).map { (member: $0, region: $0.name) }
+        let starving = members.filter(receivesNoWAL).map { (member: $0, region: $0.name) }
         leadership?.cascades.look(at: members, now: now, end: end) { _ in end }
         leadership?.cascades.look(atStarving: starving, now: now)
     }
@@ -41,7 +41,7 @@ extension Node {
     /// Returns the cascade that the member's `replicatefrom` tag asks for, or nil if that cascade is not
     /// possible now. Durability takes priority over the tag: a standby that is needed for synchronous commits
     /// keeps streaming from the primary.
-    func wantedCascade(of member: Member, _ document: ClusterDocument) -> Cascade? {
+    func wantedCascade(of member: Member, _ document: ClusterDocument) -> CascadeAssignment? {
         guard let source = document.taggedSource(of: member), let primary = document.primary,
             document.taggedSource(of: source) == nil, !document.relays.contains(member.id),
             isReachable(source.id), isConnected(source.id), document.switchover?.target != member.id,
@@ -51,7 +51,7 @@ extension Node {
             other != me && isConnected(other) && document.member(other).flatMap(document.taggedSource) == nil
         }
         if document.durability.isQuorum, others < max(1, document.leastAcknowledgements) { return nil }
-        return Cascade(member: member.id, source: source.id, timeline: primary.timeline)
+        return CascadeAssignment(member: member.id, source: source.id, timeline: primary.timeline)
     }
 
     /// Returns whether `member` is a cascaded standby that is reachable, has valid data and is streaming.
@@ -64,7 +64,7 @@ extension Node {
 
     /// The list of cascades after the next change, with a message for the event log; nil if no change is due.
     /// Each change adds or removes one cascade.
-    fileprivate var nextCascades: (cascades: [Cascade], text: String)? {
+    fileprivate var nextCascades: (cascades: [CascadeAssignment], text: String)? {
         guard view.hasCascades, isClusterSettled, let document else { return nil }
         let wanted = document.members.compactMap { wantedCascade(of: $0, document) }
         if let ended = document.cascades.first(where: { !wanted.contains($0) }) {
@@ -97,7 +97,7 @@ extension ClusterDocument {
 
     /// The recorded cascades that apply now. A cascade does not apply if it is from another timeline, if its
     /// member is the target of a switchover, or while the primary is moving to another region.
-    var activeCascades: [Cascade] {
+    var activeCascades: [CascadeAssignment] {
         cascades.filter { $0.timeline == primary?.timeline && $0.member != switchover?.target && !isMoving }
     }
 }

@@ -31,11 +31,13 @@ extension Node {
 
     /// Records how much WAL each relay has flushed, and which standbys are receiving no WAL from their relay.
     /// The primary calls this at every step of its decision loop.
-    mutating func watchRelays() {
+    private mutating func watchRelays() {
         guard !view.relayRegions.isEmpty, isConfigured, !view.followsSource, let document,
             let end = postgres.report?.position?.lsn
         else { return }
-        let flushed = document.relays.filter(isThere).map { (relay: $0, lsn: progress(of: $0)?.flushed) }
+        let flushed = document.relays.filter(isReachableAndConnected).map {
+            (relay: $0, lsn: progress(of: $0)?.flushed)
+        }
         let starving = starvingMembers
         leadership?.relays.look(at: document.relays, now: now, end: end) { relay in
             flushed.first { $0.relay == relay }?.lsn
@@ -49,14 +51,14 @@ extension Node {
     private var starvingMembers: [(member: MemberID, region: String)] {
         view.relayRegions.flatMap { region -> [(member: MemberID, region: String)] in
             guard let relay = region.relay else { return [] }
-            return region.candidates.filter { $0 != relay && isStarving($0) }.map { ($0, region.name) }
+            return region.candidates.filter { $0 != relay && receivesNoWAL($0) }.map { ($0, region.name) }
         }
     }
 
-    func isStarving(_ member: MemberID) -> Bool {
+    func receivesNoWAL(_ member: MemberID) -> Bool {
         guard isReachable(member), let heard = peers.report(of: member)?.report else { return false }
         return heard.dataState == .valid && heard.rule == Rule.standby.name && !heard.streaming
-            && heard.isReplayHeld != true && heard.unreplayed < Durability.readyLag
+            && heard.isReplayHeld != true && heard.unreplayed < SyncQuorum.readyLag
     }
 
     /// The list of relays after the next change, with a message for the event log; nil if no change is due.
@@ -84,31 +86,37 @@ extension Node {
                     "the standbys in region \(region.name) now stream directly from the primary: \(why)"
                 )
             }
-            if let relay = relayToBe(among: candidates) {
+            if let relay = chooseRelay(among: candidates) {
                 return ((document.relays + [relay]).sorted(), "region \(region.name) streams from \(relay)")
             }
         }
         return nil
     }
 
-    private func failure(of relay: MemberID, _ watch: RelayWatch) -> String? {
+    private func failure(of relay: MemberID, _ watch: RelayMonitor) -> String? {
         let delay = watch.delay(of: relay, at: now)
-        if !isThere(relay) { return delay >= Node.relayTimeout.gone ? "\(relay) is gone" : nil }
+        if !isReachableAndConnected(relay) {
+            return delay >= Node.relayTimeout.gone ? "\(relay) is gone" : nil
+        }
         return delay >= Node.relayTimeout.behind ? "\(relay) is \(delay.milliseconds / 1000) s behind" : nil
     }
 
     /// Chooses a relay from `members`: the standby connected to the primary that has flushed the most WAL.
     /// Returns nil if no standby qualifies, or if fewer than two have valid data, so that a relay would serve
     /// nobody.
-    private func relayToBe(among members: [MemberID]) -> MemberID? {
+    private func chooseRelay(among members: [MemberID]) -> MemberID? {
         let valid = members.filter { isReachable($0) && peers.report(of: $0)?.report.dataState == .valid }
         guard valid.count > 1 else { return nil }
         let untagged = valid.filter { id in document?.member(id)?.replicatesFrom == nil }
-        let places = untagged.filter(isThere).map { ($0, progress(of: $0)?.flushed ?? LSN(0)) }
+        let places = untagged.filter(isReachableAndConnected).map {
+            ($0, progress(of: $0)?.flushed ?? LSN(0))
+        }
         return places.max { ($0.1, $1.0) < ($1.1, $0.0) }?.0
     }
 
-    private func isThere(_ member: MemberID) -> Bool { isReachable(member) && isConnected(member) }
+    private func isReachableAndConnected(_ member: MemberID) -> Bool {
+        isReachable(member) && isConnected(member)
+    }
 
     /// Notes how the relays and the cascades are working, before the rules are evaluated.
     mutating func watchRegions() {

@@ -46,7 +46,8 @@ extension ClusterDocument {
     /// Returns whether the standbys in the primary's zone could acknowledge a commit on their own, although
     /// `syncMembers` includes a standby in another zone. Such a commit could be lost together with the
     /// primary's zone.
-    fileprivate func isLopsided(_ syncMembers: [MemberID], towards primary: MemberID) -> Bool {
+    fileprivate func canCommitWithinPrimaryZone(_ syncMembers: [MemberID], towards primary: MemberID) -> Bool
+    {
         let near = count(of: syncMembers, inZoneOf: primary)
         return near < syncMembers.count && near > syncSet(of: syncMembers).acknowledgements
     }
@@ -58,7 +59,7 @@ extension ClusterDocument {
             standby.sharesZone(with: primary), !standby.neverLeads, !standby.tags.contains("nosync"),
             !countsOn(standby.id)
         else { return false }
-        return isLopsided(durability.target.members + [standby.id], towards: primary.id)
+        return canCommitWithinPrimaryZone(durability.target.members + [standby.id], towards: primary.id)
     }
 }
 
@@ -83,7 +84,8 @@ extension Node {
     /// If too few of the remaining standbys keep up to acknowledge commits, `members` is returned unchanged,
     /// so that commits do not block.
     func spreadSyncMembers(_ members: [MemberID], _ document: ClusterDocument) -> [MemberID] {
-        guard view.hasZones, let mine = myRecord, document.isLopsided(members, towards: me) else {
+        guard view.hasZones, let mine = myRecord, document.canCommitWithinPrimaryZone(members, towards: me)
+        else {
             return members
         }
         let current = document.durability.current.members
@@ -95,7 +97,8 @@ extension Node {
                 && document.member($0)?.sharesZone(with: mine) == true
         }
         var spread = members
-        for id in near.sorted(by: { worth($0) < worth($1) }) where document.isLopsided(spread, towards: me) {
+        for id in near.sorted(by: { worth($0) < worth($1) })
+        where document.canCommitWithinPrimaryZone(spread, towards: me) {
             spread.removeAll { $0 == id }
         }
         if spread == current, !isDropDue { return spread }

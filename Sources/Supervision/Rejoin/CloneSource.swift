@@ -13,11 +13,11 @@ extension Node {
     var cloneSource: Upstream? {
         guard let source = view.joiningUpstream else { return sourceUpstream }
         let failures = max(0, jobs.failureCount(of: .clone) - rejoin.damagedSources.count)
-        if failures < Node.offerLimit, let standby = offeredStandby {
+        if failures < Node.offerLimit, let standby = preferredCloneStandby {
             return view.redirecting(source, to: standby)
         }
         guard isDamagedSource(source.member) else { return source }
-        let standbys = soundStandbys.filter { peers.report(of: $0.id)?.report.isReplayHeld != true }
+        let standbys = cloneableStandbys.filter { peers.report(of: $0.id)?.report.isReplayHeld != true }
         let turns = standbys.map { view.redirecting(source, to: $0) } + [source]
         return turns[failures / Node.offerLimit % turns.count]
     }
@@ -29,8 +29,10 @@ extension Node {
     /// A member tagged `clonefrom` whose first status report this agent is still waiting for, or nil if there
     /// is no reason to wait. A newly started agent delays its clone for such a report by at most one lease
     /// duration.
-    var unheardOffer: MemberID? {
-        guard let document, now - startedAt < raft.timings.lease, offeredStandby == nil else { return nil }
+    var awaitedCloneSource: MemberID? {
+        guard let document, now - startedAt < raft.timings.lease, preferredCloneStandby == nil else {
+            return nil
+        }
         return document.members.first { member in
             member.isOfferedForClones && member.id != me && member.id != document.primary?.member
                 && peers.report(of: member.id) == nil
@@ -39,9 +41,9 @@ extension Node {
 
     /// The nearest healthy standby that is tagged `clonefrom` and is at most `maximum_lag_on_failover` behind
     /// the primary, or nil if there is none.
-    private var offeredStandby: Member? {
+    private var preferredCloneStandby: Member? {
         guard let document, let primary = freshBeacon?.position else { return nil }
-        return soundStandbys.first { member in
+        return cloneableStandbys.first { member in
             guard member.isOfferedForClones, let theirs = peers.report(of: member.id)?.report.position else {
                 return false
             }
@@ -51,7 +53,7 @@ extension Node {
 
     /// The standbys that are fit to be cloned, with those in this member's region first. Each streams on the
     /// primary's timeline, has no known damaged pages, and reports no `differences` from the primary.
-    private var soundStandbys: [Member] {
+    private var cloneableStandbys: [Member] {
         guard let document, let mine = myRecord, let primary = freshBeacon?.position else { return [] }
         let standbys = document.members.filter { member in
             guard member.id != me, isReachable(member.id), !isDamagedSource(member.id),

@@ -40,7 +40,8 @@ extension Rule {
         },
         action: { node in
             var record = node.store.data
-            (record.state, record.unproven) = (.joining, .joining)
+            record.state = .joining
+            record.unproven = .joining
             let past = node.postgres.report?.adoptedHistory ?? []
             if let unknown = node.document?.branchesUnknown(among: past, of: node.me) {
                 record.lostBranches = unknown
@@ -53,7 +54,7 @@ extension Rule {
         why: "This member waits until the cluster has a primary that accepts writes.",
         applies: { !$0.hasOpenLineage || $0.isPrimaryOnRecord },
         action: { node in
-            if node.isPrimaryOnRecord, node.hasOpenLineage, !node.fence.isAlive {
+            if node.isPrimaryOnRecord, node.hasOpenLineage, !node.fence.isPostgresAlive {
                 return .wait(
                     "this member was the last primary, and waits for a leader election before it "
                         + "starts Postgres")
@@ -73,14 +74,15 @@ extension Rule {
     static let clone = Rule(
         name: "clone", why: "This member has no usable data, so it takes a base backup.",
         applies: {
-            $0.store.data.state == .cloning && !$0.fence.isAlive && $0.mayTry(.clone) && $0.isSourceReachable
-                && $0.hasCloneTurn && $0.unheardOffer == nil
+            $0.store.data.state == .cloning && !$0.fence.isPostgresAlive && $0.mayTry(.clone)
+                && $0.isSourceReachable
+                && $0.hasCloneTurn && $0.awaitedCloneSource == nil
         },
         action: { node in node.clonePlan.map { .order(.clone($0)) } ?? .wait(nil) })
 
     static let stopForClone = Rule(
         name: "stop-for-clone", why: "Postgres must be stopped before a clone replaces its data directory.",
-        applies: { $0.store.data.state == .cloning && $0.fence.isAlive },
+        applies: { $0.store.data.state == .cloning && $0.fence.isPostgresAlive },
         action: { .order(.stop(bound: $0.settings.stopTimeout)) })
 
     static let awaitClone = Rule(
@@ -99,7 +101,7 @@ extension Rule {
 extension Node {
     /// The data record to write to the state file before a clone. It includes the position where the old data
     /// diverged from the cluster's history, if that is known.
-    var cloningRecord: DataRecord {
+    var cloningRecord: LocalDataRecord {
         var record = store.data
         record.state = .cloning
         record.intent = .standby
@@ -109,12 +111,12 @@ extension Node {
 
     var isSourceReachable: Bool {
         guard let beacon = freshBeacon else { return false }
-        return beacon.primary?.member == document?.primary?.member && beacon.isSource
+        return beacon.primary?.member == document?.primary?.member && beacon.isWALSourceReady
     }
 
     var isCloneAsked: Bool { myRecord.map { $0.copiesAsked > store.data.copiesBegun ?? 0 } ?? false }
 
-    var clonePlan: ClonePlan? {
+    fileprivate var clonePlan: ClonePlan? {
         guard let source = cloneSource, let system = document?.systemIdentifier,
             let configuration = managedConfiguration(asPrimary: false)
         else { return nil }
@@ -146,14 +148,15 @@ extension Node {
         record.divergence = nil
         record.isStray = nil
         if rejoin.isSinceHistoryChange(begun) {
-            (record.lostBranches, record.unproven) = (nil, nil)
+            record.lostBranches = nil
+            record.unproven = nil
         } else {
             record.unproven = .joining
         }
         write(record)
     }
 
-    mutating func giveUpData(_ record: DataRecord, because reason: String) {
+    fileprivate mutating func giveUpData(_ record: LocalDataRecord, because reason: String) {
         rejoin.dataGivenUp(for: record.state)
         space.full.dataGivenUp()
         self.record(record.state == .rewinding ? .rewinding : .cloning, .notice, "\(me): \(reason)")
@@ -162,7 +165,7 @@ extension Node {
 
     /// Advice for the operator if no leader can be elected because a switchover changed the voters and was
     /// then interrupted. Nil in any other situation.
-    var strandedByLoan: String? {
+    fileprivate var strandedByLoan: String? {
         guard raft.leader == nil, let document = raft.hard.accepted?.document, let loan = document.loan
         else { return nil }
         if let home = loan.region, document.voters.isJoint, let region = document.member(loan.target)?.region
@@ -182,12 +185,12 @@ extension Node {
 
 extension Action {
     /// Marks the data directory as needing a new clone or a rewind, and logs an event with the given reason.
-    static func giveUp(_ record: DataRecord, _ reason: String) -> Action {
+    static func giveUp(_ record: LocalDataRecord, _ reason: String) -> Action {
         .update { $0.giveUpData(record, because: reason) }
     }
 }
 
-extension DataRecord {
+extension LocalDataRecord {
     /// Whether the state file says that the data directory holds the valid data of a standby, and that nobody
     /// promoted or started it by hand.
     var isKnownStandby: Bool {

@@ -14,7 +14,9 @@ extension Rule {
         applies: { $0.store.data.unproven != nil && $0.isProvenPartOfHistory },
         action: { node in
             var record = node.store.data
-            (record.state, record.unproven, record.lostBranches) = (record.unproven ?? .joining, nil, nil)
+            record.state = record.unproven ?? .joining
+            record.unproven = nil
+            record.lostBranches = nil
             return .write(record)
         })
 
@@ -33,7 +35,7 @@ extension Rule {
         action: { node in
             var record = node.cloningRecord
             if let found = node.currentComparison, found.isDifferent || record.divergence == nil {
-                record.divergence = found.shared.map { Divergence(fork: $0, end: found.own) }
+                record.divergence = found.shared.map { WALDivergence(fork: $0, end: found.own) }
                 // No common position is known, so the data is marked as stray (changed outside the cluster's
                 // history). The clone then saves all WAL of the newest timeline, or else keeps the old data
                 // directory.
@@ -46,7 +48,7 @@ extension Rule {
         name: "await-proof",
         why: "Before this standby may stream or be rewound, its WAL must be compared with the upstream "
             + "server's.",
-        applies: { $0.needsProof && !$0.mayActOnNumbers },
+        applies: { $0.needsProof && !$0.mayTrustTimelineNumbers },
         action: { node in
             let failure = node.jobs.failure(of: .compareWAL).map { "its WAL can't be compared: \($0.reason)" }
             let doubt =
@@ -76,7 +78,7 @@ extension Node {
     /// The end of the local WAL for the comparison. While the standby is still replaying, this is an upper
     /// bound read from the WAL files. A comparison at that bound can prove that the WAL is the same, but not
     /// that it differs.
-    private var comparedEnd: Position? { postgres.walEnd ?? postgres.report?.endInFiles }
+    private var comparedEnd: WALPosition? { postgres.walEnd ?? postgres.report?.endInFiles }
 
     fileprivate var comparisonPlan: WALComparisonPlan? {
         guard needsProof, hasPrimaryBeacon, let own = comparedEnd, let system = document?.systemIdentifier,
@@ -106,7 +108,7 @@ extension Node {
 
     /// Whether the comparison allows the ordinary rules, which look only at timeline numbers and LSNs, to
     /// rewind this member or to let it stream.
-    fileprivate var mayActOnNumbers: Bool {
+    fileprivate var mayTrustTimelineNumbers: Bool {
         guard let found = currentComparison else { return false }
         // The leader of a standby cluster may try to stream even if the source cluster has removed the WAL to
         // compare. The source then refuses the stream, and the agent reports the source's error.
@@ -119,7 +121,7 @@ extension Node {
     /// source cluster has lost.
     fileprivate var historyMismatch: String? {
         guard needsProof, postgres.walEnd != nil, let found = currentComparison, isOfThisHistory(found),
-            store.data.state != .valid, !mayActOnNumbers, !found.hasAllOfTheirs
+            store.data.state != .valid, !mayTrustTimelineNumbers, !found.hasAllOfTheirs
         else { return nil }
         let upstream = comparisonPlan?.upstream.member.name ?? "its upstream"
         guard found.shared != nil || found.isDifferent else {
@@ -138,7 +140,7 @@ extension Node {
 
     /// Marks the local data as unproven, so that its WAL is compared before further use. It is called when
     /// the cluster has adopted a WAL history that may not be a continuation of its previous history.
-    mutating func doubtOwnHistory() {
+    mutating func markDataUnproven() {
         rejoin.historyChanged(at: now)
         var record = store.data
         record.unproven = record.unproven ?? (record.state == .valid ? .valid : .joining)

@@ -17,7 +17,8 @@ extension Rule {
         why: "A delayed standby that is to be promoted after `matriarch quorum force` replays all its "
             + "WAL without delay.",
         applies: { node in
-            node.isLastResort && node.postgres.state == .standby && node.isKeptBehind && !node.postgres.isReplayPaused
+            node.isLastResort && node.postgres.state == .standby && node.isKeptBehind
+                && !node.postgres.isReplayPaused
                 && node.postgres.applied?.replayDelay != .zero && node.jobs.background == nil
                 && node.mayTry(.configure)
         },
@@ -27,7 +28,9 @@ extension Rule {
         name: "await-delay",
         why: "A delayed or paused standby connects to its upstream server only after it has replayed "
             + "its local WAL.",
-        applies: { ($0.isWorkingOffDelay || $0.postgres.isReplayPaused) && $0.postgres.report?.gate == .closed },
+        applies: {
+            ($0.isWorkingOffDelay || $0.postgres.isReplayPaused) && $0.postgres.report?.gate == .closed
+        },
         action: { node in
             guard Rule.configureStandby.applies(node) else {
                 return .wait(node.postgres.report?.unpromotable)
@@ -43,7 +46,7 @@ extension Node {
 
     /// Whether `matriarch quorum force` has left this member as the only one that can be promoted, or has
     /// named it as the target.
-    var isLastResort: Bool {
+    fileprivate var isLastResort: Bool {
         guard let document, let override = document.pendingOverride, override.kind == .quorum else {
             return false
         }
@@ -63,10 +66,12 @@ extension Node {
     /// The positions at which the cluster's history left each earlier timeline. Before a delayed standby
     /// starts, the agent moves any local WAL past these positions out of pg_wal. The list is empty if this
     /// standby is not delayed, or its timelines may not be the cluster's.
-    var forksToCut: [Position] {
+    var forksToCut: [WALPosition] {
         guard replayDelay != nil, hasKnownHistory, let document else { return [] }
         return document.activeLineages.compactMap { lineage in
-            lineage.parent.flatMap { parent in lineage.switchLSN.map { Position(timeline: parent, lsn: $0) } }
+            lineage.parent.flatMap { parent in
+                lineage.switchLSN.map { WALPosition(timeline: parent, lsn: $0) }
+            }
         }
     }
 
@@ -78,8 +83,8 @@ extension Node {
             report.gate == .closed, !postgres.isReplayPaused,
             postgres.startedFor != view.primary?.timeline
         else { return false }
-        if report.settled != nil { return awaitsReplay }
-        return report.position.flatMap { document?.standing(of: $0) } == .ancestor
+        if report.finalWALPosition != nil { return awaitsReplay }
+        return report.position.flatMap { document?.historyRelation(of: $0) } == .ancestor
     }
 
     /// The replay delay that Postgres should have as a standby; nil if it is not a delayed standby. The delay

@@ -17,7 +17,7 @@ extension Node {
     private static let keptBytes: UInt64 = 256 << 20
     /// The range of the replay backlog, in bytes, within which WAL is fetched from the backup repository. The
     /// repository does not lose WAL, so the fetch can wait until shortly before replay needs that WAL.
-    private static let lastStretch: ClosedRange<UInt64> = (64 << 20)...(1 << 30)
+    private static let repositoryFetchBacklog: ClosedRange<UInt64> = (64 << 20)...(1 << 30)
 
     /// The number of bytes by which the local replay is behind the primary, or nil if either position is
     /// unknown.
@@ -40,7 +40,7 @@ extension Node {
         let plan = WALFetchPlan(
             policies: repositoriesToRead, source: source, end: end, oldest: oldest, newest: newest.lsn)
         if end.lsn < oldest {
-            return !plan.policies.isEmpty && Node.lastStretch.contains(replay.backlog) ? plan : nil
+            return !plan.policies.isEmpty && Node.repositoryFetchBacklog.contains(replay.backlog) ? plan : nil
         }
         // Fetch again only if the lag has shrunk since the last fetch. Otherwise a member that replays more
         // slowly than the primary writes would keep fetching and never start to stream.

@@ -3,7 +3,7 @@ import Consensus
 /// The rules that make a standby stream from the right upstream server (docs/internals/rejoin.md: Rejoining).
 ///
 /// The *gate* is a file that the walreceiver needs in order to connect. The agent closes the gate to stop
-/// replication, and waits until the end of the local WAL is known (`settled`). It then decides whether the
+/// replication, and waits until the end of the local WAL is known (`finalWALPosition`). It then decides whether the
 /// standby can stream.
 extension Rule {
     static let awaitStandby = Rule(
@@ -29,9 +29,10 @@ extension Rule {
         why: "The agent waits until the end of the local WAL is known. Then it decides whether to "
             + "stream, rewind or clone.",
         applies: {
-            $0.postgres.report?.gate == .closed && ($0.postgres.report?.settled == nil || $0.awaitsReplay)
+            $0.postgres.report?.gate == .closed
+                && ($0.postgres.report?.finalWALPosition == nil || $0.awaitsReplay)
         },
-        action: { .wait($0.unsettledReason) })
+        action: { .wait($0.unknownWALEndReason) })
 
     static let awaitPrimaryWord = Rule(
         name: "await-primary-word",
@@ -68,7 +69,7 @@ extension Rule {
             guard node.isNextToClone else {
                 return .wait("required WAL was removed on the primary: \(node.cloneWait)")
             }
-            let lsn = node.postgres.report?.settled.map { "\($0)" } ?? ""
+            let lsn = node.postgres.report?.finalWALPosition.map { "\($0)" } ?? ""
             let oldest = node.missingWAL.map { "\($0)" } ?? ""
             return .giveUp(
                 node.cloningRecord,
@@ -139,7 +140,8 @@ extension Rule {
         applies: { _ in true },
         action: { node in
             if node.postgres.report?.streaming != true, !node.isWorkingOffDelay {
-                let advice = node.postgres.report?.unpromotable == nil ? FullStandby.fullDiskAdvice : ""
+                let advice =
+                    node.postgres.report?.unpromotable == nil ? FullDiskCloneState.fullDiskAdvice : ""
                 let wait = node.sourceWait ?? node.replay.replayText ?? "not streaming yet"
                 return .wait(node.health.hasFullDisk ? "its disk is full" + advice : wait)
             }
@@ -151,7 +153,7 @@ extension Node {
     /// Whether the standby already follows the desired member and timeline. If so, its application name or
     /// the upstream address can be changed without first stopping replication to check the end of the local
     /// WAL.
-    var followsDesiredHistory: Bool {
+    fileprivate var followsDesiredHistory: Bool {
         guard let desired = desiredUpstream else { return false }
         guard let followed = postgres.followed else { return isFoundStreaming(from: desired) }
         // In a standby cluster the host must match too, because another host of the source cluster may have
@@ -174,19 +176,19 @@ extension Node {
     var missingWAL: LSN? {
         guard postgres.report?.streaming == false, hasPrimaryBeacon,
             let oldest = freshBeacon?.slots?.oldestLog,
-            let end = (postgres.report?.settled ?? postgres.report?.position)?.lsn, end < oldest,
+            let end = (postgres.report?.finalWALPosition ?? postgres.report?.position)?.lsn, end < oldest,
             desiredUpstream?.member == document?.primary?.member
         else { return nil }
         return oldest
     }
 
-    var isAheadOfPrimary: Bool {
+    fileprivate var isAheadOfPrimary: Bool {
         if isPastSourceHistory { return true }
         guard postgres.report?.gate == .closed, !followsSourceAsLeader,
-            let settled = postgres.report?.settled,
+            let settled = postgres.report?.finalWALPosition,
             let heard = peers.beacon,
             let theirs = heard.beacon.position, theirs.timeline == settled.timeline,
-            document?.primary?.timeline == theirs.timeline, heard.beacon.isSource
+            document?.primary?.timeline == theirs.timeline, heard.beacon.isWALSourceReady
         else { return false }
         return settled.lsn > theirs.lsn
     }
@@ -199,7 +201,7 @@ extension Node {
 
     /// Whether the standby is streaming and has reached a WAL position that the primary reported after the
     /// clone or rewind.
-    var hasCaughtUp: Bool {
+    fileprivate var hasCaughtUp: Bool {
         guard let mark = rejoin.mark, let report = postgres.report, report.streaming, streamsAsDesired,
             let position = report.position, position.timeline == mark.position.timeline
         else { return false }
@@ -208,7 +210,7 @@ extension Node {
 
     /// The server from which this standby should stream and the application name that it should use, or nil
     /// if no upstream server is known.
-    var desiredUpstream: Upstream? {
+    fileprivate var desiredUpstream: Upstream? {
         sourceUpstream ?? (store.data.state == .valid ? view.upstream : view.joiningUpstream)
     }
 
@@ -225,7 +227,7 @@ extension Node {
     /// Whether Postgres reports that it streams from the address and timeline of `upstream`. This works even
     /// if the stream was set up before this agent started. The application name is not checked, and may be
     /// outdated.
-    func isFoundStreaming(from upstream: Upstream) -> Bool {
+    private func isFoundStreaming(from upstream: Upstream) -> Bool {
         guard let report = postgres.report, report.streaming else { return false }
         return report.streamingFrom == "\(upstream.address):\(upstream.port)"
             && report.position?.timeline == upstream.timeline

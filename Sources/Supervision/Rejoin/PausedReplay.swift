@@ -20,7 +20,9 @@ extension Node {
     /// Returns a refusal if WAL replay is paused on any of `members`, and nil otherwise. Commands that would
     /// replace the data of these members, or make them replay WAL, call this first.
     func refusalToEndPause(of members: [MemberID]) -> CommandAnswer? {
-        members.first { $0 == me ? postgres.isReplayPaused : peers.report(of: $0)?.report.isReplayPaused == true }.map {
+        members.first {
+            $0 == me ? postgres.isReplayPaused : peers.report(of: $0)?.report.isReplayPaused == true
+        }.map {
             .refused("WAL replay is paused on \($0): first run pg_wal_replay_resume() on \($0)")
         }
     }

@@ -18,7 +18,7 @@ public struct WALFetchPlan: Hashable, Codable, Sendable {
     /// The connection to the primary, which supplies the timeline history.
     public var source: Upstream
     /// The position where the local WAL ends.
-    public var end: Position
+    public var end: WALPosition
     /// The LSN of the oldest WAL that the primary still has.
     public var oldest: LSN
     /// The primary's current LSN, up to which the primary's complete segments are fetched too. It is nil
@@ -33,7 +33,7 @@ extension Rule {
             + "primary has removed that WAL.",
         applies: { $0.postgres.report?.gate == .closed && $0.wantsArchivedWAL },
         action: { node in
-            guard node.postgres.report?.hasReplayedAll == true else { return .wait(node.unsettledReason) }
+            guard node.postgres.report?.hasReplayedAll == true else { return .wait(node.unknownWALEndReason) }
             guard node.store.data.state == .joining else {
                 // Fetching makes the local WAL grow although the walreceiver is blocked (the gate is closed).
                 // A failover assumes that the WAL of such a standby is fixed. So the data is first marked as
@@ -42,22 +42,24 @@ extension Rule {
                 record.state = .joining
                 return .write(record)
             }
-            guard node.mayTry(.fetchWAL), let plan = node.walFetchPlan else { return .wait(node.jobs.failureText) }
+            guard node.mayTry(.fetchWAL), let plan = node.walFetchPlan else {
+                return .wait(node.jobs.failureText)
+            }
             return .order(.fetchWAL(plan))
         })
 }
 
 extension Node {
     /// After `fetchLimit` consecutive failures to fetch WAL, the backup repository is not used for the
-    /// duration `repositoryRest`.
-    private static let (fetchLimit, repositoryRest) = (3, Duration.seconds(600))
+    /// duration `repositoryRetryDelay`.
+    private static let (fetchLimit, repositoryRetryDelay) = (3, Duration.seconds(600))
     /// The data size, in bytes, from which a clone uses the backup repository even if the repository is not
     /// the preferred source.
     private static let largeBytes: UInt64 = 1 << 30
 
     private var fetchFailure: String? {
         guard let failure = jobs.failure(of: .fetchWAL), failure.count >= Node.fetchLimit,
-            now - failure.at < Node.repositoryRest
+            now - failure.at < Node.repositoryRetryDelay
         else { return nil }
         return failure.reason
     }
@@ -77,13 +79,14 @@ extension Node {
     /// The backup repositories from which this member may read, with the healthiest repository first.
     var repositoriesToRead: [BackupPolicy] {
         guard settings.usesRepository, let document else { return [] }
-        let ranks = document.repositories.sorted { one, _ in one == document.soundestRepository }
+        let ranks = document.repositories.sorted { one, _ in one == document.bestRepositoryForRestore }
         return ranks.compactMap { document.backups($0)?.policy }
     }
 
     func chooseBackup(for plan: inout ClonePlan) {
         guard settings.usesRepository, let document else { return }
-        guard let backups = document.backups(document.soundestRepository), let newest = backups.record?.newest
+        guard let backups = document.backups(document.bestRepositoryForRestore),
+            let newest = backups.record?.newest
         else {
             if settings.prefersRepository { plan.whyNoBackup = "the cluster has no backup" }
             return

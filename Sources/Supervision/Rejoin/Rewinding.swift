@@ -5,13 +5,15 @@ import Consensus
 extension Rule {
     static let stopForRewind = Rule(
         name: "stop-for-rewind", why: "pg_rewind needs a data directory that was shut down cleanly.",
-        applies: { $0.store.data.state == .rewinding && $0.rejoin.isRewindAhead && $0.fence.isAlive },
+        applies: {
+            $0.store.data.state == .rewinding && $0.rejoin.isRewindPending && $0.fence.isPostgresAlive
+        },
         action: { .order(.stop(bound: $0.settings.stopTimeout, isPatient: true)) })
 
     static let rewind = Rule(
         name: "rewind",
         why: "pg_rewind copies only what differs from the primary.",
-        applies: { $0.store.data.state == .rewinding && $0.rejoin.isRewindAhead },
+        applies: { $0.store.data.state == .rewinding && $0.rejoin.isRewindPending },
         action: { node in
             guard node.hasCheckpointedSource else {
                 return .wait(
@@ -79,11 +81,12 @@ extension Node {
     /// Whether the local WAL contains records that are not part of the cluster's history. This is decided
     /// only while the gate is closed, which means that the walreceiver can't connect and the WAL can't grow.
     var hasDiverged: Bool {
-        guard postgres.report?.gate == .closed, let end = postgres.walEnd, let document, !isPastSourceHistory else {
+        guard postgres.report?.gate == .closed, let end = postgres.walEnd, let document, !isPastSourceHistory
+        else {
             return false
         }
         if store.data.isStray == true || store.data.isOnLostBranch(end) { return true }
-        switch document.standing(of: end) {
+        switch document.historyRelation(of: end) {
         case .diverged, .unknown: return true
         case .current, .ancestor: return false
         }
@@ -95,16 +98,17 @@ extension Node {
     var awaitsReplay: Bool {
         guard let report = postgres.report, report.gate == .closed, report.state == .standby,
             !report.hasReplayedAll,
-            let settled = report.settled, let replayed = report.replayed, let document
+            let settled = report.finalWALPosition, let replayed = report.replayed, let document
         else { return false }
-        return document.standing(of: settled) == .diverged
-            && document.standing(of: Position(timeline: settled.timeline, lsn: replayed)) == .ancestor
+        return document.historyRelation(of: settled) == .diverged
+            && document.historyRelation(of: WALPosition(timeline: settled.timeline, lsn: replayed))
+                == .ancestor
     }
 
     /// Where the local WAL diverged from the cluster's history, or nil if no such point is known. It is also
     /// nil for data that was promoted or started by hand, whose WAL only appears to be on one of the
     /// cluster's timelines.
-    var divergence: Divergence? {
+    var divergence: WALDivergence? {
         guard store.data.isStray != true, let walEnd = postgres.walEnd else { return nil }
         return document?.divergence(of: walEnd, knowing: store.data.lostBranches ?? [])
     }
@@ -123,7 +127,7 @@ extension Node {
         return !store.data.isOnLostBranch(divergence.end) || document?.lineage(divergence.end.timeline) == nil
     }
 
-    var rewindingRecord: DataRecord {
+    fileprivate var rewindingRecord: LocalDataRecord {
         var record = cloningRecord
         record.state = .rewinding
         return record
@@ -133,7 +137,7 @@ extension Node {
     /// checkpoint, pg_rewind assumes that a newly promoted primary is still on the old timeline. In a standby
     /// cluster the primary belongs to another cluster, so the checkpoint is checked later, by the rewind
     /// operation itself.
-    var hasCheckpointedSource: Bool {
+    fileprivate var hasCheckpointedSource: Bool {
         if view.followsSource { return isSourceReachable && sourcePrimary != nil }
         return isSourceReachable && freshBeacon?.checkpointTimeline == document?.primary?.timeline
     }
@@ -145,7 +149,7 @@ extension Node {
     /// The plan for pg_rewind, or nil if the source or the point of divergence is unknown. The plan is built
     /// from the latest cluster document, because the primary may have changed since the rewind was recorded
     /// in the state file.
-    var rewindPlan: RewindPlan? {
+    fileprivate var rewindPlan: RewindPlan? {
         guard let source = rewindSource, let document, let system = document.systemIdentifier,
             let end = store.data.divergence?.end,
             let divergence = document.divergence(of: end, knowing: store.data.lostBranches ?? [])
@@ -167,7 +171,8 @@ extension Node {
         case .failed:
             rejoin.copied()
             var record = store.data
-            (record.state, record.divergence) = (.joining, nil)
+            record.state = .joining
+            record.divergence = nil
             record.unproven = record.unproven.map { _ in .joining }
             write(record)
         case .impossible(let reason):

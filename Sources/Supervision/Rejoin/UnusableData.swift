@@ -4,7 +4,8 @@ extension Rule {
     static let unusableData = Rule(
         name: "unusable-data", why: "An unusable data directory is left alone until an operator acts.",
         applies: { node in
-            node.postgres.report?.unusable != nil && !node.fence.isAlive && !node.isLeader && !node.isCloneAsked
+            node.postgres.report?.unusable != nil && !node.fence.isPostgresAlive && !node.isLeader
+                && !node.isCloneAsked
                 && node.store.data.state != .cloning
         },
         action: { .wait(($0.postgres.report?.unusable ?? "") + $0.reinitAdvice) })
@@ -14,7 +15,7 @@ extension Rule {
         why: "A data directory with another system identifier is never used and never deleted.",
         applies: { $0.foreignSystem != nil },
         action: { node in
-            if node.fence.isAlive { return .order(.stop(bound: node.settings.stopTimeout)) }
+            if node.fence.isPostgresAlive { return .order(.stop(bound: node.settings.stopTimeout)) }
             return .wait(
                 "\(node.foreignSystem ?? ""): move that directory away, or "
                     + "point data_directory elsewhere")

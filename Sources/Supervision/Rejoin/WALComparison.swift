@@ -1,15 +1,15 @@
 /// The WAL history of one server: where its WAL ends, and the timeline switches that lead there.
 public struct WALHistory: Hashable, Sendable {
-    public var end: Position
+    public var end: WALPosition
     /// The timeline switches that led to the timeline of `end`, oldest first.
     public var forks: [TimelineFork]
 
-    public init(end: Position, forks: [TimelineFork]) { (self.end, self.forks) = (end, forks) }
+    public init(end: WALPosition, forks: [TimelineFork]) { (self.end, self.forks) = (end, forks) }
 
     /// One entry for each timeline of this history, newest first. `begin` is the switch that started the
     /// timeline (nil for the oldest), and `end` is the last position of this history on that timeline.
-    fileprivate var stretches: [(begin: TimelineFork?, end: Position)] {
-        let ends = forks.map { Position(timeline: $0.parent, lsn: $0.lsn) } + [end]
+    fileprivate var stretches: [(begin: TimelineFork?, end: WALPosition)] {
+        let ends = forks.map { WALPosition(timeline: $0.parent, lsn: $0.lsn) } + [end]
         return zip([nil] + forks, ends).reversed().map { ($0, $1) }
     }
 }
@@ -26,10 +26,10 @@ public struct WALComparison: Hashable, Codable, Sendable {
     private static let mostTimelines = 4
 
     /// Where the local WAL (`own`) and the other server's WAL (`theirs`) ended at the time of the comparison.
-    public let own: Position
-    public let theirs: Position
+    public let own: WALPosition
+    public let theirs: WALPosition
     /// The position up to which both servers have the same WAL, or nil if no such position was found.
-    public private(set) var shared: Position?
+    public private(set) var shared: WALPosition?
     /// Whether the WAL content differs at a position that both servers should share according to their
     /// timeline numbers. It is also true if the servers have no timeline in common.
     public private(set) var isDifferent = false
@@ -39,14 +39,15 @@ public struct WALComparison: Hashable, Codable, Sendable {
     ///
     /// - Parameter isSameBefore: Returns whether the last WAL bytes before a position are equal on both
     ///   servers, or nil if either server has removed that WAL.
-    public init(own: WALHistory, theirs: WALHistory, isSameBefore: (Position) throws -> Bool?) rethrows {
-        (self.own, self.theirs) = (own.end, theirs.end)
+    public init(own: WALHistory, theirs: WALHistory, isSameBefore: (WALPosition) throws -> Bool?) rethrows {
+        self.own = own.end
+        self.theirs = theirs.end
         let others = theirs.stretches
-        let common = own.stretches.compactMap { mine -> Position? in
+        let common = own.stretches.compactMap { mine -> WALPosition? in
             guard let other = others.first(where: { $0.end.timeline == mine.end.timeline }),
                 mine.begin == nil || other.begin == nil || mine.begin == other.begin
             else { return nil }
-            return Position(timeline: mine.end.timeline, lsn: min(mine.end.lsn, other.end.lsn))
+            return WALPosition(timeline: mine.end.timeline, lsn: min(mine.end.lsn, other.end.lsn))
         }
         isDifferent = common.isEmpty
         for position in common.prefix(Self.mostTimelines) {
@@ -75,6 +76,6 @@ public struct WALComparison: Hashable, Codable, Sendable {
 /// `upstream`.
 public struct WALComparisonPlan: Hashable, Codable, Sendable {
     public var upstream: Upstream
-    public var own: Position
+    public var own: WALPosition
     public var systemIdentifier: UInt64
 }

@@ -33,7 +33,9 @@ extension Node {
     /// Handles an operator's security change on the leader, and proposes the change through Raft unless it is
     /// refused (protocol: Security). The primary need not be accepting clients, because a wrong rule or
     /// password may be the very reason why it is not.
-    mutating func judgeSecurity(_ change: SecurityChange, _ document: ClusterDocument) -> CommandAnswer {
+    mutating func handleSecurityCommand(_ change: SecurityChange, _ document: ClusterDocument)
+        -> CommandAnswer
+    {
         if switchover.isRunning { return .tryAgain(CommandAnswer.notNow("a switchover is under way")) }
         if !raft.canPropose {
             return .tryAgain(
@@ -43,7 +45,7 @@ extension Node {
         if next == document { return CommandAnswer(verdict: .accepted, lines: ["nothing had to be changed"]) }
         if change != .access(nil), let answer = refusal(to: change, document) { return answer }
         record(.security, .notice, "\(change.summary) at an operator's request")
-        drive(.propose(next))
+        stepRaft(.propose(next))
         return CommandAnswer(verdict: .accepted, lines: [change.summary])
     }
 
@@ -120,7 +122,7 @@ extension Node {
     }
 }
 
-extension Security {
+extension SecurityConfiguration {
     fileprivate mutating func rotate(to key: String, _ new: RotatedSecret?, members: [MemberID]) {
         keys.former = Array(([keys.current] + keys.former).prefix(ClusterKeys.formerLimit))
         (keys.current, keys.isFormerValid) = (key, true)

@@ -67,7 +67,7 @@ extension Node {
         if view.isWitness { return security.revision }
         if let applied = postgres.applied { return applied.security?.revision ?? 0 }
         let isStarting = [.startPrimary, .startStandby].contains(jobs.foreground?.order.kind)
-        return fence.report != nil && !fence.isAlive && !isStarting ? security.revision : 0
+        return fence.report != nil && !fence.isPostgresAlive && !isStarting ? security.revision : 0
     }
 
     func securityRevision(of member: MemberID) -> Int {
@@ -76,13 +76,15 @@ extension Node {
 
     /// The security configuration in the newest Raft entry that this node has accepted, even if that entry is
     /// not committed yet. Connections to peers use the keys from this configuration. The reason is that the
-    /// old keys of a member stop being accepted (it leaves `Security.behind`) once the new keys are on its
+    /// old keys of a member stop being accepted (it leaves `SecurityConfiguration.behind`) once the new keys are on its
     /// disk, which may be before the member has stored their commit.
-    public var linkSecurity: Security? { (raft.hard.accepted ?? raft.hard.committed)?.document.security }
+    public var linkSecurity: SecurityConfiguration? {
+        (raft.hard.accepted ?? raft.hard.committed)?.document.security
+    }
 
     /// Returns whether `member` has applied the given revision of the security configuration, and also has
     /// the leader's newest Raft entry on disk, so that it keeps the revision after a crash.
-    func hasTaken(_ revision: Int, _ member: MemberID) -> Bool {
+    func hasAppliedSecurityRevision(_ revision: Int, _ member: MemberID) -> Bool {
         securityRevision(of: member) >= revision && raft.holdsNewest(member)
     }
 
@@ -90,7 +92,9 @@ extension Node {
         guard let security = view.security, let next = security.tls.next(towards: security.wantsTLS),
             isClusterSettled, let document
         else { return nil }
-        return document.members.allSatisfy { $0.kind == .witness || hasTaken(security.revision, $0.id) }
+        return document.members.allSatisfy {
+            $0.kind == .witness || hasAppliedSecurityRevision(security.revision, $0.id)
+        }
             ? next : nil
     }
 
@@ -98,7 +102,7 @@ extension Node {
         guard let security = view.security, !security.behind.isEmpty, !switchover.isRunning, let document
         else { return nil }
         let behind = security.behind.filter {
-            document.member($0) != nil && !hasTaken(security.rotatedAt, $0)
+            document.member($0) != nil && !hasAppliedSecurityRevision(security.rotatedAt, $0)
         }
         return behind == security.behind ? nil : behind
     }
@@ -118,7 +122,8 @@ extension Node {
         else { return holders }
         return holders.filter { member in
             guard member != me else { return false }
-            guard let report = peers.report(of: member)?.report, report.streaming, let replayed = report.replayed
+            guard let report = peers.report(of: member)?.report, report.streaming,
+                let replayed = report.replayed
             else { return true }
             return report.position?.timeline != mark.timeline || replayed < mark.lsn
         }
@@ -127,7 +132,8 @@ extension Node {
     /// Returns whether the member's Postgres presents a certificate that the operator supplied instead of the
     /// built-in certificate. Returns nil if that is unknown.
     func showsOwnCertificate(_ member: MemberID) -> Bool? {
-        member == me ? postgres.report?.showsOwnCertificate : peers.report(of: member)?.report.showsOwnCertificate
+        member == me
+            ? postgres.report?.showsOwnCertificate : peers.report(of: member)?.report.showsOwnCertificate
     }
 
     fileprivate var nextOwnCertificates: [MemberID]? {

@@ -16,7 +16,7 @@ public struct PostgresSetting: Hashable, Codable, Sendable {
 public struct SettingsChange: Hashable, Codable, Sendable {
     public var leaseMilliseconds: Int64?
     public var suspendsPrimary: Bool?
-    public var mode: Durability.Mode?
+    public var mode: SyncQuorum.Mode?
     public var maximumLagOnFailover: UInt64?
     /// The new `maximum_replay_time` in milliseconds. The value 0 disables the limit.
     public var maximumReplayMilliseconds: Int64?
@@ -39,10 +39,10 @@ public struct SettingsChange: Hashable, Codable, Sendable {
     /// settings.
     fileprivate var isOfPostgres: Bool { !SharedSetting.allCases.contains { $0.definition.isChanged(self) } }
     /// Whether the change does nothing but reset Postgres settings.
-    fileprivate var onlyTakesBack: Bool { isOfPostgres && set.isEmpty }
+    fileprivate var onlyResetsPostgresSettings: Bool { isOfPostgres && set.isEmpty }
 }
 
-extension AnswerLine {
+extension CommandOutputLine {
     /// Returns the line of command output with which the leader confirms that the Postgres setting `name` has
     /// a new value.
     public static func set(_ name: String) -> Self { .plain("\(name): set on all members") }
@@ -65,7 +65,9 @@ extension Node {
     /// Handles an operator's command to change settings. The leader proposes the new values as a change to
     /// the cluster document, which is the state that Raft replicates to all members. Each member then applies
     /// the values to its own Postgres (protocol: Settings).
-    mutating func judgeSettings(_ change: SettingsChange, _ document: ClusterDocument) -> CommandAnswer {
+    mutating func handleSettingsCommand(_ change: SettingsChange, _ document: ClusterDocument)
+        -> CommandAnswer
+    {
         if let reason = settingsBlocked(change, document) { return .tryAgain(reason) }
         if let why = refusal(ofSettings: change) { return .refused(why) }
         let next = document.changing(change, by: settings)
@@ -77,7 +79,7 @@ extension Node {
         if !lines.isEmpty {
             record(.settings, .notice, "\(lines.joined(separator: ", ")) at an operator's request")
         }
-        drive(.propose(next))
+        stepRaft(.propose(next))
         return CommandAnswer(verdict: .accepted, lines: lines)
     }
 
@@ -105,7 +107,8 @@ extension Node {
         if change.isOfPostgres {
             if switchover.isRunning { return CommandAnswer.notNow("a switchover is under way") }
             if !raft.canPropose {
-                return CommandAnswer.notNow("another change of the cluster's configuration is still in progress")
+                return CommandAnswer.notNow(
+                    "another change of the cluster's configuration is still in progress")
             }
         } else {
             if let reason = changesBlocked(document) { return reason }
@@ -114,7 +117,7 @@ extension Node {
                     + "changed. Try again in a moment"
             }
         }
-        return change.onlyTakesBack ? nil : absence(for: change, document)
+        return change.onlyResetsPostgresSettings ? nil : absence(for: change, document)
     }
 
     /// Returns a message that lists the absent members for which `change` must wait, or nil if there are
@@ -157,7 +160,7 @@ extension Node {
     /// would drop them when it becomes the leader. A lease that is too short for the round trip to the voters
     /// is refused too.
     private func refusal(of change: SettingsChange) -> String? {
-        if change.onlyTakesBack { return nil }
+        if change.onlyResetsPostgresSettings { return nil }
         if let mixedVersions { return mixedVersions }
         guard let milliseconds = change.leaseMilliseconds else { return nil }
         let wanted = Timings(lease: .milliseconds(milliseconds))
@@ -177,7 +180,7 @@ extension Node {
     /// A longer lease is proposed only after every member, except proxy members, has stored the request on
     /// disk. After `matriarch quorum force`, the remaining members must know how long the old primary may
     /// still accept writes.
-    var nextLease: Int64? {
+    fileprivate var nextLease: Int64? {
         guard let wanted = view.wantedLease, !raft.isLeaseAnnounced, let document else { return nil }
         let isLonger = wanted > document.leaseMilliseconds
         return isLonger && !document.servers.allSatisfy { raft.holdsNewest($0.id) } ? nil : wanted
@@ -198,7 +201,7 @@ extension ClusterDocument {
     /// commits no longer wait for any standby. After a change from `off`, the set of synchronous members
     /// starts with only the primary, `me`, and standbys are added as usual once they have caught up
     /// (protocol: Durability).
-    func changing(_ mode: Durability.Mode, by me: MemberID) -> ClusterDocument {
+    func changing(_ mode: SyncQuorum.Mode, by me: MemberID) -> ClusterDocument {
         var wanted = mode
         // Setting the mode to `auto` never takes a cluster that already uses synchronous replication back to
         // asynchronous replication.
@@ -228,7 +231,7 @@ extension ClusterDocument {
             lines.append(
                 value == nil
                     ? "\(name): no longer set for the whole cluster, so each member uses its own value"
-                    : AnswerLine.set(name).text)
+                    : CommandOutputLine.set(name).text)
         }
         return lines
     }

@@ -44,7 +44,7 @@ public enum SharedSetting: String, CaseIterable, Sendable {
                 text: { $0.suspendsPrimary ? "suspend" : "stop" })
         case .synchronousMode:
             SharedSettingDefinition(
-                since: "0.2", field: \.mode, value: { Durability.Mode($0.synchronousMode) },
+                since: "0.2", field: \.mode, value: { SyncQuorum.Mode($0.synchronousMode) },
                 store: { mode, document, leader in document = document.changing(mode, by: leader.member.id) },
                 inForce: { $1.synchronousMode = SynchronousMode($0.durability.mode) }, pending: nil,
                 text: { $0.durability.mode.rawValue })
@@ -139,7 +139,8 @@ public struct SharedSettingDefinition {
     ///   - value: converts the configuration's value to that field's type.
     ///   - store: writes the value into the cluster document.
     init<Value>(
-        since: String, field: WritableKeyPath<SettingsChange, Value?>, value: @escaping (Configuration) -> Value,
+        since: String, field: WritableKeyPath<SettingsChange, Value?>,
+        value: @escaping (Configuration) -> Value,
         store: @escaping (Value, inout ClusterDocument, NodeSettings) -> Void, inForce: @escaping Reader,
         pending: Reader?, text: @escaping (ClusterDocument) -> String
     ) {
@@ -178,7 +179,7 @@ extension Configuration {
     }
 }
 
-extension Durability.Mode {
+extension SyncQuorum.Mode {
     init(_ mode: SynchronousMode) {
         self =
             switch mode {
@@ -191,7 +192,7 @@ extension Durability.Mode {
 }
 
 extension SynchronousMode {
-    public init(_ mode: Durability.Mode) {
+    public init(_ mode: SyncQuorum.Mode) {
         self =
             switch mode {
             case .automatic: .auto

@@ -40,7 +40,7 @@ public struct LogicalSlot: Hashable, Codable, Sendable {
     public var isLost: Bool
     /// On a standby: the state of this slot as the agent's copy of a slot on the primary. Nil for a slot that
     /// the agent does not manage.
-    public var copy: SlotCopy?
+    public var copy: SlotCopyState?
     /// Whether the slot has the `two_phase` option; nil in reports from an agent of release 0.2.
     public var isTwoPhase: Bool?
     /// Whether the slot has the `failover` option; nil in reports from an agent of release 0.2.
@@ -51,7 +51,7 @@ public struct LogicalSlot: Hashable, Codable, Sendable {
 
     public init(
         name: String, database: String, plugin: String, confirmed: LSN, catalogXmin: TransactionID,
-        isLost: Bool = false, copy: SlotCopy? = nil
+        isLost: Bool = false, copy: SlotCopyState? = nil
     ) {
         self.name = name
         self.database = database
@@ -64,7 +64,7 @@ public struct LogicalSlot: Hashable, Codable, Sendable {
 }
 
 /// What a standby records about its copy of one of the primary's logical slots.
-public struct SlotCopy: Hashable, Codable, Sendable {
+public struct SlotCopyState: Hashable, Codable, Sendable {
     /// The run of the primary (see `SlotReport.era`) during which this copy was proven safe, meaning that
     /// vacuum cannot have removed catalog rows that the copy needs. Nil while the copy is not proven.
     public var provenIn: String?
@@ -80,7 +80,7 @@ public struct SlotReport: Hashable, Codable, Sendable {
     /// on a standby.
     public var era: String?
     /// On a primary: the `catalog_xmin` of each standby's physical slot.
-    public var held: [HeldCatalog]
+    public var held: [RetainedCatalogXmin]
     public var logical: [LogicalSlot]
     /// On a primary: the LSN at which its oldest remaining WAL begins; nil from an agent that does not report
     /// this LSN.
@@ -94,10 +94,10 @@ public struct SlotReport: Hashable, Codable, Sendable {
     /// `logical`, because agents of release 0.2 cannot keep copies of them.
     public var failover: [LogicalSlot]?
     /// In a heartbeat: the names of the slots that standbys do not copy, because the primary has more than
-    /// `SlotList.limit` slots. Nil if all slots are copied.
+    /// `PrimarySlotList.limit` slots. Nil if all slots are copied.
     public var uncarried: [String]?
 
-    public init(era: String?, held: [HeldCatalog] = [], logical: [LogicalSlot] = []) {
+    public init(era: String?, held: [RetainedCatalogXmin] = [], logical: [LogicalSlot] = []) {
         self.era = era
         self.held = held
         self.logical = logical
@@ -106,7 +106,7 @@ public struct SlotReport: Hashable, Codable, Sendable {
 
 /// The `catalog_xmin` of one physical slot on the primary. Vacuum keeps the catalog rows from this
 /// transaction on, for the standby that uses the slot.
-public struct HeldCatalog: Hashable, Codable, Sendable {
+public struct RetainedCatalogXmin: Hashable, Codable, Sendable {
     public var slot: String
     public var xmin: TransactionID
 
@@ -117,18 +117,18 @@ public struct HeldCatalog: Hashable, Codable, Sendable {
 }
 
 /// The work for one run of the periodic maintenance of the local replication slots (protocol: Slots).
-public struct SlotCare: Hashable, Codable, Sendable {
+public struct SlotMaintenancePlan: Hashable, Codable, Sendable {
     /// A request to advance a standby's copy of a logical slot to the LSN `to`. The request names the slot's
     /// database, because advancing needs a session in that database.
-    public struct Advance: Hashable, Codable, Sendable {
+    public struct SlotAdvance: Hashable, Codable, Sendable {
         public var slot: String
         public var database: String
         public var to: LSN
     }
 
-    /// A request to set `SlotCopy.provenIn` for one slot copy, which records the copy as proven safe or as
+    /// A request to set `SlotCopyState.provenIn` for one slot copy, which records the copy as proven safe or as
     /// unproven.
-    public struct Mark: Hashable, Codable, Sendable {
+    public struct SlotProofUpdate: Hashable, Codable, Sendable {
         public var slot: String
         public var provenIn: String?
 
@@ -139,25 +139,25 @@ public struct SlotCare: Hashable, Codable, Sendable {
     }
 
     /// A standby that streams from the primary, identified by the name of its physical slot.
-    public struct Standby: Hashable, Codable, Sendable {
+    public struct StandbySlot: Hashable, Codable, Sendable {
         public var slot: String
         public var mayLead: Bool
     }
 
-    public var physical: [SlotGoal]
+    public var physical: [PhysicalSlotTarget]
     /// On the primary: the standbys that may be listed in `synchronized_standby_slots`.
-    public var standbys: [Standby] = []
-    public var advance: [Advance] = []
+    public var standbys: [StandbySlot] = []
+    public var advance: [SlotAdvance] = []
     /// The names of the slot copies to drop, for example because the primary has dropped the original. A slot
     /// that is not one of the agent's copies is never dropped.
     public var drop: [String] = []
-    public var marks: [Mark] = []
+    public var marks: [SlotProofUpdate] = []
     /// Whether the standby turns `hot_standby_feedback` off for a moment, so that the primary accepts an
     /// older `catalog_xmin` from it.
     public var renewsFeedback = false
     /// Whether to retain or to release the WAL that may not be archived yet. Nil leaves the current
     /// retention, if any, unchanged.
-    public var archiveHold: ArchiveHold?
+    public var archiveHold: ArchiveWALRetention?
     /// Whether to report the LSN at which the oldest local WAL begins, as a primary does. It is set on the
     /// leader of a standby cluster, from which the other members stream.
     public var findsOldestWAL = false
@@ -165,7 +165,7 @@ public struct SlotCare: Hashable, Codable, Sendable {
     /// through which that site replicated is dropped, and Postgres's slot synchronization is turned off.
     public var isDemoted = false
 
-    public init(_ physical: [SlotGoal]) { self.physical = physical }
+    public init(_ physical: [PhysicalSlotTarget]) { self.physical = physical }
 }
 
 /// A request to copy the files of the named logical slots from the primary to this standby's disk. Postgres

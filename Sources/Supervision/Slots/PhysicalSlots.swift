@@ -2,7 +2,7 @@ import Consensus
 
 /// The target position of the physical replication slot that this member keeps for another member, the slot's
 /// owner. The slot need not retain WAL that its owner already has.
-public struct SlotGoal: Hashable, Codable, Sendable {
+public struct PhysicalSlotTarget: Hashable, Codable, Sendable {
     public var slot: String
     /// The LSN up to which the slot's owner has the WAL. Nil while the owner's position is unknown or on
     /// another timeline, in which case the slot is not advanced.
@@ -26,7 +26,7 @@ extension Rule {
     private static func slotKeeping(_ name: String, asPrimary: Bool, why: String) -> Rule {
         Rule(
             name: name, why: why, applies: { $0.writesAsPrimary == asPrimary && $0.isSlotRoundDue },
-            action: { .order(.tendSlots($0.slotCare)) })
+            action: { .order(.tendSlots($0.slotMaintenancePlan)) })
     }
 }
 
@@ -37,30 +37,31 @@ extension Rule {
 extension Node {
     /// The normal interval between two runs of slot maintenance. A standby retains WAL for about this much
     /// longer than the other members need it.
-    static let slotRound = Duration.seconds(10)
+    private static let slotMaintenanceInterval = Duration.seconds(10)
 
     fileprivate var isSlotRoundDue: Bool {
         let rest = now - slots.roundBeganAt
-        guard rest >= Slots.hastyRound, postgres.applied != nil, jobs.background == nil,
+        guard rest >= ReplicationSlotState.urgentMaintenanceInterval, postgres.applied != nil,
+            jobs.background == nil,
             !view.slots.isEmpty || followsAfterDemotion,
             now >= slots.nextRound, mayTry(.tendSlots)
         else { return false }
-        if isSlotRoundHasty || space.isSaving { return true }
-        return rest >= Node.slotRound && !isOpeningUnderWay
+        if isSlotMaintenanceUrgent || space.isSaving { return true }
+        return rest >= Node.slotMaintenanceInterval && !isOpeningUnderWay
     }
 
     private var slotOwners: [Member] {
         document?.members.filter { $0.id != me && $0.kind == .data } ?? []
     }
 
-    var slotGoals: [SlotGoal] {
+    var slotGoals: [PhysicalSlotTarget] {
         slotOwners.map { owner in
             // A member whose data is not valid yet always streams from the primary, never from a cascading
             // standby (relay).
             let isValid = peers.report(of: owner.id)?.report.dataState == .valid
             let relay = isValid ? document?.relay(for: owner)?.id : nil
             let source = relay ?? document?.primary?.member
-            return SlotGoal(
+            return PhysicalSlotTarget(
                 slot: owner.slotName, reached: reached(by: owner.id), streamsElsewhere: source != me)
         }
         .sorted { $0.slot < $1.slot }

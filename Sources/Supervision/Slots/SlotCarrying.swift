@@ -31,16 +31,16 @@ extension Rule {
 extension Node {
     /// How long a slot must have been missing on a standby before Postgres is restarted to load a copy. Many
     /// slots are short-lived, and are not worth a restart.
-    static let slotAge = Duration.seconds(10)
+    private static let slotAge = Duration.seconds(10)
     /// How long a slot copy stays marked as proven after the primary has restarted or changed its timeline,
     /// if the copy cannot be proven again.
-    static let proofTimeout = Duration.seconds(60)
+    private static let proofTimeout = Duration.seconds(60)
     /// How long a slot copy may need older catalog rows than the primary retains for this standby, before the
     /// standby resets its `hot_standby_feedback`.
-    static let holdTimeout = Duration.seconds(6)
+    private static let holdTimeout = Duration.seconds(6)
     /// The time after a reset of this standby's `hot_standby_feedback` by which the primary's slot list is
     /// sure to show the result of the reset.
-    static let renewalTimeout = Duration.seconds(20)
+    private static let renewalTimeout = Duration.seconds(20)
 
     /// Whether this member is expected to keep copies of the primary's logical slots.
     private var carriesSlots: Bool {
@@ -50,7 +50,7 @@ extension Node {
 
     /// The primary's current slot list. Nil unless a recent heartbeat confirms the list, and this member is a
     /// standby with valid data on the primary's timeline.
-    private var heardSlots: SlotList? {
+    private var heardSlots: PrimarySlotList? {
         guard let list = currentSlots, store.data.state == .valid, postgres.state == .standby,
             list.timeline == postgres.report?.position?.timeline
         else { return nil }
@@ -59,7 +59,7 @@ extension Node {
 
     /// The primary's current slot list (`heardSlots`), or nil if this member is not expected to keep copies
     /// of the slots.
-    private var primarySlots: SlotList? { carriesSlots ? heardSlots : nil }
+    private var primarySlots: PrimarySlotList? { carriesSlots ? heardSlots : nil }
 
     /// The names of the primary's logical slots that would be lost, or unsafe to read from, if this member
     /// were promoted now.
@@ -84,7 +84,7 @@ extension Node {
 
     /// Whether slot maintenance should run at its short interval, because slots have changed or some
     /// standby's copies are not yet up to date.
-    var isSlotRoundHasty: Bool {
+    var isSlotMaintenanceUrgent: Bool {
         if slots.areKnown, slots.own == nil { return true }
         guard writesAsPrimary else {
             return primarySlots != nil && !(slots.unprotected.isEmpty && slots.obsolete.isEmpty)
@@ -97,7 +97,7 @@ extension Node {
     }
 
     /// Adds the state of this member's slot copies to the report that it sends to the other members.
-    func tellSlots(_ report: inout MemberReport) {
+    func addSlotState(_ report: inout MemberReport) {
         let unprotected = unprotectedSlots
         if !unprotected.isEmpty { report.unprotectedSlots = unprotected }
         if asksToLoadSlots || asksToReleaseSlots { report.asksToLoadSlots = true }
@@ -127,11 +127,11 @@ extension Node {
 
     /// The work for the next run of slot maintenance. It is computed from the primary's latest slot list and
     /// from the local slots that the previous run found.
-    var slotCare: SlotCare {
-        var care = SlotCare(slotGoals)
+    var slotMaintenancePlan: SlotMaintenancePlan {
+        var care = SlotMaintenancePlan(slotGoals)
         care.standbys = awaitableStandbys
         care.archiveHold = archiveHold
-        care.findsOldestWAL = headsStandbyCluster
+        care.findsOldestWAL = isStandbyClusterLeader
         if followsAfterDemotion {
             // Nothing advances the logical slots of a demoted cluster, so they are dropped. Through
             // `hot_standby_feedback` they would hold back vacuum at the site that accepts writes.
@@ -183,7 +183,7 @@ extension Node {
     /// Returns the `catalog_xmin` of this standby's physical slot on the primary, according to the list
     /// `theirs`. Returns nil if that slot has none, or if the listed value may predate a recent reset of
     /// `hot_standby_feedback`.
-    private func held(by theirs: SlotList) -> TransactionID? {
+    private func held(by theirs: PrimarySlotList) -> TransactionID? {
         guard let name = myRecord?.slotName, let held = theirs.report.held.first(where: { $0.slot == name })
         else { return nil }
         guard let renewal = slots.renewal, now - renewal.at < Node.renewalTimeout else { return held.xmin }
@@ -202,12 +202,12 @@ extension Node {
             postgres.report?.streaming == true,
             document?.switchover == nil
         else { return false }
-        return slots.renewal.map { now - $0.at >= Slots.loadInterval } ?? true
+        return slots.renewal.map { now - $0.at >= ReplicationSlotState.loadInterval } ?? true
     }
 
     /// Stores the slot list from the primary's heartbeat (`beacon`), and compares the local slot copies with
     /// that list.
-    mutating func noteSlots(_ beacon: Beacon) {
+    mutating func noteSlots(_ beacon: PrimaryAnnouncement) {
         slots.heard(beacon)
         if let theirs = primarySlots, let era = theirs.report.era {
             slots.reconcile(with: theirs, era: era, held: held(by: theirs), at: now)
@@ -218,7 +218,7 @@ extension Node {
         }
     }
 
-    mutating func beginSlotRound(_ care: SlotCare) {
+    mutating func beginSlotRound(_ care: SlotMaintenancePlan) {
         let held = slots.heard.flatMap(held(by:))
         slots.roundBegan(care, digest: postgres.report?.slotDigest, held: held, at: now)
     }

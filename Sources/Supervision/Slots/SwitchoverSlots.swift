@@ -15,7 +15,7 @@ extension Rule {
             guard node.jobs.background == nil, node.mayTry(.tendSlots) else {
                 return .wait("listing the logical slots before the switchover")
             }
-            return .order(.tendSlots(node.slotCare))
+            return .order(.tendSlots(node.slotMaintenancePlan))
         })
 
     static let switchoverWouldLoseSlots = Rule(
@@ -30,7 +30,7 @@ extension Rule {
 extension Node {
     /// How long after a new primary starts accepting clients the consumers of logical slots wait for a
     /// standby that is not streaming from it yet.
-    static let followTimeout = Duration.seconds(10)
+    private static let followTimeout = Duration.seconds(10)
 
     /// Returns the reason why a switchover to `target` could lose logical slots now, or nil if it could not.
     /// It is called on the primary.
@@ -46,14 +46,14 @@ extension Node {
                 + "try again"
         }
         guard slots.own?.logical.isEmpty == false, let heard = theirs.heardSlots,
-            heard < slots.telling.grownAt
+            heard < slots.telling.requiredRevision
         else { return nil }
         return "\(target) has no copy of the newest logical slots yet: wait, and try again"
     }
 
     /// The running switchover, if it may still be abandoned to protect a logical slot; otherwise nil. A
     /// switchover continues regardless of slots if this node is being stopped or can't write its state file.
-    fileprivate var optionalSwitchover: Switchover.Run? {
+    fileprivate var optionalSwitchover: Switchover.ActiveSwitchover? {
         guard let run = switchover.run, !run.isClosed, !isStopping, !store.isUnwritable else {
             return nil
         }
@@ -70,7 +70,7 @@ extension Node {
 
     /// The standbys for which the consumers of failover slots can wait (`synchronized_standby_slots`). The
     /// list is empty unless this member is the primary.
-    var awaitableStandbys: [SlotCare.Standby] {
+    var awaitableStandbys: [SlotMaintenancePlan.StandbySlot] {
         guard writesAsPrimary, let document else { return [] }
         let isNew = leadership?.primary.openedAt.map { now - $0 < Node.followTimeout } ?? true
         return document.members.compactMap { member in
@@ -78,7 +78,8 @@ extension Node {
                 let theirs = peers.report(of: member.id)?.report, theirs.dataState == .valid,
                 theirs.streaming || isNew
             else { return nil }
-            return SlotCare.Standby(slot: member.slotName, mayLead: document.carriesSlots(member))
+            return SlotMaintenancePlan.StandbySlot(
+                slot: member.slotName, mayLead: document.carriesSlots(member))
         }
     }
 }

@@ -28,7 +28,8 @@ extension Node {
     /// Whether this member asks the Raft leader for permission to restart Postgres, in order to remove the
     /// `synced` mark from its slots.
     var asksToReleaseSlots: Bool {
-        hasSlotsToRelease && now >= slots.nextFetch && postgres.isStreaming && !isPaused && !postgres.isReplayPaused
+        hasSlotsToRelease && now >= slots.nextFetch && postgres.isStreaming && !isPaused
+            && !postgres.isReplayPaused
     }
 
     /// On the Raft leader: the member that may restart Postgres to remove the `synced` mark from its slots;

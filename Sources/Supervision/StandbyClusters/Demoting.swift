@@ -20,7 +20,7 @@ extension Rule {
         name: "stop-for-demotion",
         why: "The primary is shut down cleanly for the demotion, so that all its remaining WAL "
             + "reaches the other site.",
-        applies: { $0.view.isDemoting && $0.fence.isAlive && $0.fence.armedEpoch != nil },
+        applies: { $0.view.isDemoting && $0.fence.isPostgresAlive && $0.fence.armedEpoch != nil },
         action: { node in
             .order(
                 .stop(
@@ -35,7 +35,7 @@ extension Rule {
         applies: { $0.askedSource != nil && $0.jobs.checkpoint == nil && $0.mayTry(.surveySource) },
         action: { node in
             guard let login = node.askedSource, let document = node.document else { return .wait(nil) }
-            var survey = SourceSurvey(
+            var survey = SourceProbeRequest(
                 hosts: login.hosts.map { document.upstream(at: $0, as: login) },
                 systemIdentifier: document.systemIdentifier)
             (survey.purpose, survey.own) = (.demotion, node.postgres.walEnd ?? node.postgres.report?.position)
@@ -48,7 +48,7 @@ extension Rule {
         why: "The other site was promoted, so this demoted cluster starts to follow it.",
         applies: { node in
             node.promotedSource != nil && node.raft.canPropose && node.fence.armedEpoch == nil
-                && (!node.fence.isAlive || !node.isPrimaryOnRecord || node.postgres.state == .standby)
+                && (!node.fence.isPostgresAlive || !node.isPrimaryOnRecord || node.postgres.state == .standby)
         },
         action: { node in
             guard let server = node.promotedSource, var document = node.document else { return .wait(nil) }
@@ -79,10 +79,10 @@ extension Rule {
 }
 
 /// The progress that the Raft leader has made with a demotion of the cluster during its current term.
-struct DemotionRun: Sendable {
+struct DemotionProgress: Sendable {
     /// A preparatory step that shortens the shutdown of the primary. The raw value is the progress message
     /// that `matriarch cluster demote` prints.
-    enum Step: String {
+    enum PreparationStep: String {
         case checkpoint = "running a checkpoint; clients can still write"
         case endIdle = "terminating idle sessions; clients can still write"
     }
@@ -91,8 +91,8 @@ struct DemotionRun: Sendable {
     /// primary stops.
     private static let freshness = Duration.seconds(5)
 
-    private(set) var due: Step?
-    private var last: (step: Step, endedAt: Instant)?
+    private(set) var due: PreparationStep?
+    private var last: (step: PreparationStep, endedAt: Instant)?
     /// Whether the checkpoint found so many idle sessions that they should be terminated before the shutdown.
     private var isCrowded = false
     /// The time when this leader first saw the demotion in the committed cluster state; nil while the cluster
@@ -103,14 +103,14 @@ struct DemotionRun: Sendable {
     var hasWarnedOfLoss = false
 
     /// Returns the next preparatory step, or nil when the preparation is complete and the primary may stop.
-    func nextStep(at now: Instant) -> Step? {
+    func nextStep(at now: Instant) -> PreparationStep? {
         guard let last, last.step == .checkpoint, now < last.endedAt + Self.freshness else {
             return .checkpoint
         }
         return isCrowded ? .endIdle : nil
     }
 
-    mutating func want(_ step: Step) { due = step }
+    mutating func want(_ step: PreparationStep) { due = step }
 
     /// Records that `step` has ended. Success is not required, because a failed step only makes the shutdown
     /// longer.
@@ -118,9 +118,9 @@ struct DemotionRun: Sendable {
     /// Idle sessions are terminated only once, because a connection pool may keep replacing them. If the
     /// command is repeated after the checkpoint has become too old, the preparation starts again with a
     /// checkpoint.
-    mutating func ended(_ step: Step, idleSessions: Int = 0, at now: Instant) {
+    mutating func ended(_ step: PreparationStep, idleSessions: Int = 0, at now: Instant) {
         guard due == step else { return }
-        isCrowded = idleSessions >= SessionMove.crowd && last?.step != .endIdle
+        isCrowded = idleSessions >= ClientSessionHandover.idleSessionThreshold && last?.step != .endIdle
         (due, last) = (nil, (step, now))
     }
 
@@ -132,19 +132,21 @@ struct DemotionRun: Sendable {
 extension ClusterDocument {
     /// Returns the cluster state in which this demoted cluster has become a standby cluster that follows
     /// `server`.
-    func following(_ server: SourceView.Server, by leader: MemberID, in term: Term) -> ClusterDocument {
+    func following(_ server: SourceClusterStatus.SourceServer, by leader: MemberID, in term: Term)
+        -> ClusterDocument
+    {
         var next = fulfillingOverride()
         (next.source, next.demotion) = (demotion.map { StandbySource(login: $0) }, nil)
         next.sourceSince = term
-        next.takeHistory(of: server, by: leader)
-        (next.durability.current, next.durability.next) = (Durability.SyncSet([]), nil)
+        next.adoptHistory(of: server, by: leader)
+        (next.durability.current, next.durability.next) = (SyncQuorum.SyncSet([]), nil)
         (next.switchover, next.fullDisk, next.relays, next.cascades) = (nil, nil, [], [])
         return next
     }
 
     /// Returns the timelines of the earlier cluster state `former` that are not part of this timeline
     /// history. Either this history lacks the timeline, or it uses the same number for a different timeline.
-    func branches(lostFrom former: ClusterDocument) -> [Lineage] {
+    func branches(lostFrom former: ClusterDocument) -> [TimelineRecord] {
         let oldest = activeLineages.last?.timeline ?? 0
         return former.lineages.filter { old in
             let new = lineage(old.timeline)
@@ -162,14 +164,14 @@ extension Node {
     /// shutdown, and the step has not ended yet.
     public var isPreparingDemotion: Bool { leadership?.demotion.due != nil }
 
-    fileprivate var dueDemotionStep: DemotionRun.Step? {
+    fileprivate var dueDemotionStep: DemotionProgress.PreparationStep? {
         leadership?.demotion.due.flatMap { jobs.checkpoint == nil && isOpen ? $0 : nil }
     }
 
     /// The connection settings of the other site if a probe of that site is due, and otherwise nil. A demoted
     /// cluster uses the stored settings. Before the demotion, the settings are those that `matriarch cluster
     /// demote` wants tested.
-    fileprivate var askedSource: SourceLogin? {
+    fileprivate var askedSource: SourceConnectionSettings? {
         guard let watch = leadership?.source, !view.followsSource else { return nil }
         guard view.isDemoting else { return watch.isAsked ? watch.candidate : nil }
         return watch.isDue(isStreaming: false, at: now) ? document?.demotion : nil
@@ -177,7 +179,7 @@ extension Node {
 
     /// The other site's primary, once that site is promoted and this demoted cluster may follow it. Otherwise
     /// nil.
-    var promotedSource: SourceView.Server? {
+    var promotedSource: SourceClusterStatus.SourceServer? {
         guard view.isDemoting, let look = leadership?.source.last?.view, let server = look.server,
             server.isPrimary, look.failure ?? objection(toDemotingFor: server) == nil
         else { return nil }
@@ -196,7 +198,7 @@ extension Node {
 
     /// Returns the reason why this cluster can't follow `server`, neither now nor after that server's
     /// promotion. Returns nil if there is no such reason.
-    func objection(toDemotingFor server: SourceView.Server) -> String? {
+    func objection(toDemotingFor server: SourceClusterStatus.SourceServer) -> String? {
         guard let system = document?.systemIdentifier else { return nil }
         guard server.systemIdentifier == system else {
             return "it is another database system: its system identifier is \(server.systemIdentifier), "
@@ -226,15 +228,15 @@ extension Node {
     /// also records which of the cluster's own timelines are missing from the new history.
     mutating func followDemotion(after former: ClusterDocument?) {
         guard let former, let document else { return }
-        if document.refusesWrites { partner = PartnerWatch() }
-        if document.sourceReplacements != former.sourceReplacements { doubtOwnHistory() }
+        if document.refusesWrites { partner = PartnerSiteMonitor() }
+        if document.sourceReplacements != former.sourceReplacements { markDataUnproven() }
         guard document.sourceSince != former.sourceSince else { return }
-        doubtOwnHistory()
+        markDataUnproven()
         // The last probe has already compared the leader's WAL with the source's. Reusing that result lets
         // the leader's data count as valid again, even if the source becomes unreachable now.
         if let found = leadership?.source.last?.view.comparison { rejoin.compared(found, by: nil, at: now) }
         leadership?.source.followingBegan()
-        (archiving, slots) = (Archiving(), Slots(now: now))
+        (archiving, slots) = (ArchiveState(), ReplicationSlotState(now: now))
         switchover.forgetFinal()
         let lost = document.branches(lostFrom: former)
         guard !lost.isEmpty else { return }

@@ -7,16 +7,18 @@ import Consensus
 extension Node {
     /// The maximum replication lag of the other site, in bytes, at which a demotion is allowed. Clients can
     /// write at neither site until that site has received and replayed the remaining WAL.
-    private static let mostSourceLag: UInt64 = 128 << 20
+    private static let maximumSourceLag: UInt64 = 128 << 20
     /// The minimum time that the primary must have accepted writes before a demotion stops it. The other site
     /// polls for a new primary once a second, and trusts a shutdown only if it has seen that primary running.
-    private static let leastOpenTime = Duration.seconds(3)
+    private static let minimumPrimaryUptime = Duration.seconds(3)
 
-    mutating func judgeDemotion(to login: SourceLogin, dryRun: Bool, _ document: ClusterDocument)
+    mutating func handleDemoteClusterCommand(
+        to login: SourceConnectionSettings, dryRun: Bool, _ document: ClusterDocument
+    )
         -> CommandAnswer
     {
         guard document.demotion == nil, document.source == nil else {
-            return judgeRepeatedDemotion(to: login, dryRun: dryRun, document)
+            return handleRepeatedDemoteCommand(to: login, dryRun: dryRun, document)
         }
         if let refusal = refusalToDemote(to: login, document) { return .refused(refusal) }
         if let reason = demotionWait(document) { return .tryAgain(reason) }
@@ -31,7 +33,8 @@ extension Node {
         guard objection != nil || server.isPrimary || isSettledForStop else {
             return .tryAgain(
                 "the demotion waits until the primary has accepted writes for "
-                    + "\(Node.leastOpenTime.wholeSeconds) s, so that the other site can find this primary")
+                    + "\(Node.minimumPrimaryUptime.wholeSeconds) s, so that the other site can find this primary"
+            )
         }
         if let why = objection ?? refusalToStop(for: server, look.comparison) {
             return .refused("the other site (\(server.host)) can't take over: \(why)")
@@ -58,13 +61,13 @@ extension Node {
                 + "and will follow \(server.host)", loss,
         ].compactMap { $0 }
         record(.clusterDemoted, loss == nil ? .notice : .warning, told.joined(separator: "; "))
-        drive(.propose(next))
+        stepRaft(.propose(next))
         return .tryAgain("the demotion is being committed")
     }
 
     private var sourceLookBegan: Instant { leadership?.source.last?.began ?? now }
 
-    private func refusalToDemote(to login: SourceLogin, _ document: ClusterDocument) -> String? {
+    private func refusalToDemote(to login: SourceConnectionSettings, _ document: ClusterDocument) -> String? {
         if let mixedVersions, !view.refusesWrites { return mixedVersions }
         if let phase = document.upgrade?.phase, phase.isUndecided || phase.keepsReserve || phase.holdsClients
         {
@@ -89,9 +92,11 @@ extension Node {
             return "another change of the cluster's configuration is still in progress"
         }
         if let job = jobs.checkpoint, job.order.kind == .checkpoint {
-            return DemotionRun.Step.checkpoint.rawValue + (job.progress.map { ": \($0)" } ?? "")
+            return DemotionProgress.PreparationStep.checkpoint.rawValue
+                + (job.progress.map { ": \($0)" } ?? "")
         }
-        return leadership?.demotion.due == .endIdle && isOpen ? DemotionRun.Step.endIdle.rawValue : nil
+        return leadership?.demotion.due == .endIdle && isOpen
+            ? DemotionProgress.PreparationStep.endIdle.rawValue : nil
     }
 
     /// Whether the demotion may proceed although the other site is not promoted yet. Either the primary has
@@ -99,7 +104,7 @@ extension Node {
     /// prevents any primary from accepting writes here.
     private var isSettledForStop: Bool {
         guard isOpen, let opened = leadership?.primary.openedAt else { return sourceRefusal != nil }
-        return now - opened >= Node.leastOpenTime
+        return now - opened >= Node.minimumPrimaryUptime
     }
 
     /// The standby outside this cluster that is expected to receive the primary's last WAL; nil if none is
@@ -115,13 +120,15 @@ extension Node {
     /// Returns the reason not to stop the primary for the standby `server`, or nil if there is none. Writes
     /// would be interrupted for too long if that standby lags far behind, and to no purpose if it does not
     /// replicate from this cluster.
-    private func refusalToStop(for server: SourceView.Server, _ comparison: WALComparison?) -> String? {
+    private func refusalToStop(for server: SourceClusterStatus.SourceServer, _ comparison: WALComparison?)
+        -> String?
+    {
         guard isOpen, !server.isPrimary, let written = postgres.report?.position?.lsn else { return nil }
         guard let replayed = foreignStandby?.replayed else {
             return "it does not stream from \(me). Run `matriarch status` at that site to see why"
         }
         let lag = min(replayed, server.position.lsn).behind(written)
-        guard lag > Node.mostSourceLag else {
+        guard lag > Node.maximumSourceLag else {
             // The standby that streams from this primary may be a different server from the one that the
             // command names. The WAL comparison confirms that the named server follows this cluster.
             let follows = comparison.map { $0.hasAllOfOwn || $0.hasAllOfTheirs } ?? false
@@ -131,22 +138,25 @@ extension Node {
                     + "see `matriarch status` at that site"
         }
         return "it is \(lag.byteSize) behind, and clients would be unable to write until it has caught "
-            + "up. Repeat the command when the lag is less than \(Node.mostSourceLag.byteSize)"
+            + "up. Repeat the command when the lag is less than \(Node.maximumSourceLag.byteSize)"
     }
 
     /// Returns a warning if the demotion discards, or may discard, acknowledged writes. Returns nil only if
     /// the other site is a standby that receives the remaining WAL during the shutdown, or if the WAL
     /// comparison proves that the other site has all of this cluster's WAL.
-    private func lossOfDemotion(to server: SourceView.Server, _ comparison: WALComparison?) -> String? {
+    private func lossOfDemotion(to server: SourceClusterStatus.SourceServer, _ comparison: WALComparison?)
+        -> String?
+    {
         if isOpen, !server.isPrimary { return nil }
         // Only the last primary knows where the cluster's WAL ends, and only while no member is allowed to
         // start accepting writes.
         let isEndKnown =
-            isPrimaryOnRecord && sourceRefusal != nil && postgres.walEnd != nil && comparison?.own == postgres.walEnd
+            isPrimaryOnRecord && sourceRefusal != nil && postgres.walEnd != nil
+            && comparison?.own == postgres.walEnd
         if isEndKnown, comparison?.hasAllOfOwn == true { return nil }
         let fate =
             "those writes are discarded when this cluster follows that site. Each member saves "
-            + "at most \(Divergence.keptBytes.byteSize) of the discarded WAL in "
+            + "at most \(WALDivergence.keptBytes.byteSize) of the discarded WAL in "
             + "<data_directory>.diverged"
         let source = server.isPrimary ? "the other site, which already accepts writes," : "the other site"
         if let comparison, let fork = comparison.shared, fork.lsn < comparison.own.lsn {
@@ -166,14 +176,15 @@ extension Node {
     }
 
     private func plan(
-        _ server: SourceView.Server, _ look: SourceView, _ loss: String?, _ document: ClusterDocument
+        _ server: SourceClusterStatus.SourceServer, _ look: SourceClusterStatus, _ loss: String?,
+        _ document: ClusterDocument
     )
-        -> [AnswerLine]
+        -> [CommandOutputLine]
     {
         var warnings = look.doubts.map { "a host of the other site does not answer (\($0))" }
         if let loss { warnings.append(loss) }
         if let names = slots.own?.logical.map(\.name), !names.isEmpty {
-            let list = SlotList.abridged(names).joined(separator: ", ")
+            let list = PrimarySlotList.abridged(names).joined(separator: ", ")
             warnings.append("the logical slots \(list) will be dropped, not copied to the other site")
         }
         if !document.scheduled.isEmpty {
@@ -184,13 +195,13 @@ extension Node {
             "this cluster will follow \(server.host)"
                 + (server.isPrimary ? "" : " once that site is promoted"),
         ]
-        return warnings.map(AnswerLine.warning) + steps.map(AnswerLine.plain)
+        return warnings.map(CommandOutputLine.warning) + steps.map(CommandOutputLine.plain)
     }
 
     /// Handles `matriarch cluster demote` on a cluster that is already demoted or follows a source. Stores
     /// `login` if it differs from the stored connection settings, and reports the progress of the demotion.
-    private mutating func judgeRepeatedDemotion(
-        to login: SourceLogin, dryRun: Bool, _ document: ClusterDocument
+    private mutating func handleRepeatedDemoteCommand(
+        to login: SourceConnectionSettings, dryRun: Bool, _ document: ClusterDocument
     )
         -> CommandAnswer
     {
@@ -210,7 +221,7 @@ extension Node {
                 "Matriarch does not check that the new hosts have all writes of this cluster. "
                 + "Any writes that those hosts lack are discarded"
             let isOtherSite = !login.hosts.contains(where: known.hosts.contains) && document.demotion != nil
-            let line = AnswerLine.plain("this cluster is already demoted\(change)")
+            let line = CommandOutputLine.plain("this cluster is already demoted\(change)")
             return CommandAnswer(verdict: .accepted, content: (isOtherSite ? [.warning(risk)] : []) + [line])
         }
         guard raft.canPropose else {
@@ -236,7 +247,8 @@ extension Node {
         guard let primary = document.primary?.member, let leadership, leadership.source.last != nil,
             promotedSource == nil
         else { return .tryAgain(decision.reason ?? "checking the state of the other site") }
-        let told = primary == me ? ownReport() : isReachable(primary) ? peers.report(of: primary)?.report : nil
+        let told =
+            primary == me ? ownReport() : isReachable(primary) ? peers.report(of: primary)?.report : nil
         guard
             told.map({ $0.rule == Rule.awaitSource.name })
                 ?? (now - leadership.startedAt >= raft.timings.lease)
@@ -257,7 +269,8 @@ extension Node {
     /// Handles `matriarch cluster promote` on a demoted cluster whose source is not promoted yet, which
     /// undoes the demotion. The cluster state still has its primary, timelines and synchronous standbys, so
     /// an ordinary failover restores writes once the demotion is removed.
-    mutating func judgeEndOfDemotion(dryRun: Bool, force: Bool, _ document: ClusterDocument) -> CommandAnswer
+    mutating func handleUndoDemotionCommand(dryRun: Bool, force: Bool, _ document: ClusterDocument)
+        -> CommandAnswer
     {
         let risk = "both sites will accept writes if the other site is promoted too, now or later"
         guard force else {
@@ -275,7 +288,7 @@ extension Node {
         }
         let warnings = [risk] + look.doubts.map { "the other site may already accept writes (\($0))" }
         let lines =
-            warnings.map(AnswerLine.warning) + [
+            warnings.map(CommandOutputLine.warning) + [
                 .plain("the demotion is undone, and this cluster will accept writes again")
             ]
         if dryRun { return CommandAnswer(verdict: .accepted, content: lines) }
@@ -283,7 +296,7 @@ extension Node {
         (next.partner, next.demotion, next.formerSource) = (document.demotion, nil, hostsToExempt())
         next.maximumTimeline += settings.timelineGap
         record(.clusterPromoted, .warning, "the demotion was undone at an operator's request")
-        drive(.propose(next))
+        stepRaft(.propose(next))
         return CommandAnswer(verdict: .accepted, content: lines)
     }
 }

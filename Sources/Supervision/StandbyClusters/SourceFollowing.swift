@@ -17,7 +17,7 @@ extension Rule {
         action: { node in
             guard let document = node.document else { return .wait(nil) }
             let hosts = document.source?.login.hosts.compactMap(document.upstream(at:)) ?? []
-            var survey = SourceSurvey(hosts: hosts, systemIdentifier: document.systemIdentifier)
+            var survey = SourceProbeRequest(hosts: hosts, systemIdentifier: document.systemIdentifier)
             survey.hostsWithoutSlot = node.leadership?.source.last?.view.hostsWithoutSlot ?? []
             return .order(.surveySource(survey))
         })
@@ -37,8 +37,8 @@ extension Rule {
         name: "pass-source-on",
         why: "Postgres has failed on this member, so another member takes over as the leader of "
             + "this standby cluster.",
-        applies: { $0.followsSourceAsLeader && $0.hasFailedAsHead && $0.nextHead != nil },
-        action: { .release(to: $0.nextHead, "Postgres on \($0.me) has failed") })
+        applies: { $0.followsSourceAsLeader && $0.hasFailedAsHead && $0.nextStandbyClusterLeader != nil },
+        action: { .release(to: $0.nextStandbyClusterLeader, "Postgres on \($0.me) has failed") })
 
     static let dropReinit = Rule(
         name: "drop-reinit",
@@ -56,7 +56,8 @@ extension Rule {
         why: "The leader of a standby cluster is set up to send WAL to the other members, even if the "
             + "source cluster is unreachable.",
         applies: { node in
-            node.headsStandbyCluster && node.postgres.state == .standby && Rule.configureStandby.applies(node)
+            node.isStandbyClusterLeader && node.postgres.state == .standby
+                && Rule.configureStandby.applies(node)
         },
         action: { Rule.configureStandby.action($0) })
 }
@@ -69,22 +70,26 @@ extension Node {
 
     /// Whether this member is the Raft leader of a standby cluster, and the committed cluster state records
     /// it in place of a primary.
-    var headsStandbyCluster: Bool { followsSourceAsLeader && raft.hasOwnCommit && view.primary?.member == me }
+    var isStandbyClusterLeader: Bool {
+        followsSourceAsLeader && raft.hasOwnCommit && view.primary?.member == me
+    }
 
     /// Whether this member leads a standby cluster and is ready for the other members to stream from it and
     /// to clone it.
     var servesStandbyCluster: Bool {
-        headsStandbyCluster && store.data.state == .valid && postgres.state == .standby
+        isStandbyClusterLeader && store.data.state == .valid && postgres.state == .standby
             && postgres.applied != nil
             && postgres.report?.position?.timeline == view.primary?.timeline && !hasDiverged
             && !holdsLostBranch
     }
 
-    fileprivate var hasFailedAsHead: Bool { postgresFailure != nil || hang != nil || store.unwrittenReason != nil }
+    fileprivate var hasFailedAsHead: Bool {
+        postgresFailure != nil || hang != nil || store.stateWriteFailureReason != nil
+    }
 
     /// A reachable voter with valid data that could take over as the leader of the standby cluster; nil if
     /// there is none.
-    var nextHead: MemberID? {
+    var nextStandbyClusterLeader: MemberID? {
         document?.voters.all.first { id in
             guard id != me, isReachable(id), let theirs = peers.report(of: id)?.report else { return false }
             return theirs.dataState == .valid && theirs.unfit == nil && theirs.state != .failed
@@ -94,19 +99,20 @@ extension Node {
     }
 
     var sourceUpstream: Upstream? {
-        guard headsStandbyCluster, let host = leadership?.source.followed?.host else { return nil }
+        guard isStandbyClusterLeader, let host = leadership?.source.followed?.host else { return nil }
         return document?.upstream(at: host)
     }
 
-    /// A substitute for the status that a primary sends in its heartbeats (a `Beacon`), built from the last
+    /// A substitute for the status that a primary sends in its heartbeats (a `PrimaryAnnouncement`), built from the last
     /// probe of the source. It lets the leader of a standby cluster use the rules of an ordinary standby. Nil
     /// unless a recent probe found the source on the recorded timeline.
-    var sourceBeacon: Beacon? {
-        guard headsStandbyCluster, let look = leadership?.source.last, now - look.ended < Node.sourceTimeout,
+    var sourceBeacon: PrimaryAnnouncement? {
+        guard isStandbyClusterLeader, let look = leadership?.source.last,
+            now - look.ended < Node.sourceTimeout,
             let server = look.view.server, server.systemIdentifier == document?.systemIdentifier,
             server.position.timeline == view.primary?.timeline
         else { return nil }
-        var beacon = Beacon(term: raft.term, sequence: 0)
+        var beacon = PrimaryAnnouncement(term: raft.term, sequence: 0)
         (beacon.primary, beacon.position, beacon.isConfigured) = (view.primary, server.position, true)
         return beacon
     }
@@ -129,7 +135,7 @@ extension Node {
 
     /// The host of the source's primary, against which the members of a demoted cluster run `pg_rewind`. Nil
     /// if no such primary was seen recently.
-    var sourcePrimary: SourceLogin.Host? {
+    var sourcePrimary: SourceConnectionSettings.Host? {
         guard isLeader else { return freshBeacon?.sourcePrimary }
         guard sourceBeacon != nil, let server = leadership?.source.last?.view.server else { return nil }
         return server.isPrimary ? server.host : nil
@@ -160,7 +166,7 @@ extension Node {
             document.systemIdentifier != nil || look.failure ?? look.mismatch == nil
         else { return nil }
         document.systemIdentifier = server.systemIdentifier
-        document.takeHistory(of: server, by: me)
+        document.adoptHistory(of: server, by: me)
         return (document, "the source cluster is now on timeline \(server.position.timeline)")
     }
 
@@ -173,7 +179,7 @@ extension Node {
         look.server = nil
         guard let own = newestHistory(in: look) else { return nil }
         var next = document
-        next.takeHistory(of: own, by: me)
+        next.adoptHistory(of: own, by: me)
         next.maximumTimeline = max(next.maximumTimeline, own.position.timeline + settings.timelineGap)
         return (next, "the WAL received from the source cluster ends on timeline \(own.position.timeline)")
     }
@@ -196,20 +202,21 @@ extension Node {
     /// result `look`, or else a stand-in built from the local WAL. The local WAL can be newer, because
     /// Postgres follows a failover of the source by itself, and the source may become unreachable before the
     /// next probe.
-    private func newestHistory(in look: SourceView) -> SourceView.Server? {
+    private func newestHistory(in look: SourceClusterStatus) -> SourceClusterStatus.SourceServer? {
         guard let own = look.own, own.timeline > look.server?.position.timeline ?? 0,
             store.data.state == .valid, rejoin.isSinceHistoryChange(leadership?.source.last?.began ?? now),
             !holdsOtherSystem, leadership?.source.last?.isOfLostBranch == false,
             let system = document?.systemIdentifier, let host = document?.source?.login.hosts.first
         else { return look.server }
-        var server = SourceView.Server(host: host, systemIdentifier: system, position: own, isPrimary: false)
+        var server = SourceClusterStatus.SourceServer(
+            host: host, systemIdentifier: system, position: own, isPrimary: false)
         server.forks = look.ownForks
         return server
     }
 
     /// Returns the reason why the cluster can't continue to replicate from `server` with its present data, or
     /// nil if it can.
-    private func objection(to server: SourceView.Server) -> String? {
+    private func objection(to server: SourceClusterStatus.SourceServer) -> String? {
         guard let document, document.systemIdentifier != nil, let timeline = document.primary?.timeline
         else { return nil }
         if let other = otherSystem(at: server) ?? (isCloneAsked ? nil : sourceMismatch) { return other }
@@ -264,7 +271,7 @@ extension Node {
             address: hosts.map(\.description).joined(separator: ","), slot: document.sourceSlot)
         guard isLeader else { return status }
         (status.streaming, status.lagBytes) = (
-            postgres.isStreaming && headsStandbyCluster, leadership?.source.last?.lagBytes
+            postgres.isStreaming && isStandbyClusterLeader, leadership?.source.last?.lagBytes
         )
         status.failure = (view.isDemoting ? demotionFailure : sourceFailure)?.bounded
         if otherSystemAtSource != nil { status.hasOtherSystem = true }
@@ -278,22 +285,22 @@ extension Node {
     }
 
     /// Records the outcome of the probe of the source that was started at `begun` with the parameters `plan`.
-    mutating func concludeSurvey(_ plan: SourceSurvey, _ outcome: PostgresOutcome, begun: Instant) {
-        if plan.purpose == .partner { return concludeQuestionToPartner(plan, outcome) }
+    mutating func concludeSurvey(_ plan: SourceProbeRequest, _ outcome: PostgresOutcome, begun: Instant) {
+        if plan.purpose == .partner { return handlePartnerProbeResult(plan, outcome) }
         guard isLeader,
-            var found = outcome.source ?? outcome.result.failure.map({ _ in SourceView() })
+            var found = outcome.source ?? outcome.result.failure.map({ _ in SourceClusterStatus() })
         else { return }
         if let failure = outcome.result.failure { found.doubts.append(failure) }
         let system = document?.systemIdentifier
         let lag = found.server.flatMap { server in
             server.systemIdentifier == system ? outcome.report.replayed?.behind(server.position.lsn) : nil
         }
-        var look = SourceWatch.Look(view: found, began: begun, ended: now, lagBytes: lag)
+        var look = SourceMonitor.SourceProbeResult(view: found, began: begun, ended: now, lagBytes: lag)
         look.isOfLostBranch = found.own.map(store.data.isOnLostBranch) ?? false
         look.isOwnPrimary = found.isOwnPrimary(askedBy: plan)
         leadership?.source.looked(look, for: system)
         guard view.followsSource else { return }
-        if outcome.result == .done { leadership?.source.proof.take(found, of: system, at: now) }
+        if outcome.result == .done { leadership?.source.proof.handleProbeResult(found, of: system, at: now) }
         if let sourceBeacon { rejoin.heard(sourceBeacon, whileJoining: isJoiningAtRest) }
     }
 

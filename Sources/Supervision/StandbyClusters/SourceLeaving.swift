@@ -9,8 +9,12 @@ extension Node {
     /// followed the source to timelines that the leader has never seen, and their IDs must not be used again.
     private static let unseenTimelines: Timeline = 10
 
-    mutating func judgePromotion(dryRun: Bool, force: Bool, _ document: ClusterDocument) -> CommandAnswer {
-        if document.demotion != nil { return judgeEndOfDemotion(dryRun: dryRun, force: force, document) }
+    mutating func handlePromoteClusterCommand(dryRun: Bool, force: Bool, _ document: ClusterDocument)
+        -> CommandAnswer
+    {
+        if document.demotion != nil {
+            return handleUndoDemotionCommand(dryRun: dryRun, force: force, document)
+        }
         guard let source = document.source else { return .refused("this cluster is not a standby cluster") }
         guard source.end == nil else {
             return CommandAnswer(verdict: .accepted, lines: ["the promotion has begun"])
@@ -19,7 +23,7 @@ extension Node {
         guard store.data.state == .valid else {
             return .refused("the leader \(me) \(store.data.state.condition)")
         }
-        guard headsStandbyCluster, raft.canPropose, !document.voters.isJoint else {
+        guard isStandbyClusterLeader, raft.canPropose, !document.voters.isJoint else {
             return .tryAgain("another change of the cluster's configuration is still in progress")
         }
         guard let look = leadership?.source.takeFreshView(at: now) else {
@@ -48,14 +52,14 @@ extension Node {
             "if the source cluster runs again and has not been demoted, drop the replication slot "
                 + "\(document.sourceSlot) there. Otherwise that slot will retain WAL",
         ]
-        let lines = losses.map(AnswerLine.warning) + (shutdown + steps).map(AnswerLine.plain)
+        let lines = losses.map(CommandOutputLine.warning) + (shutdown + steps).map(CommandOutputLine.plain)
         if dryRun { return CommandAnswer(verdict: .accepted, content: lines) }
         var next = document
         next.source?.end = end
         (next.formerSource, next.formerSourceRole) = (hostsToExempt(), source.login.role)
         next.partner = source.login
         next.maximumTimeline += max(settings.timelineGap, losses.isEmpty ? 0 : Node.unseenTimelines)
-        next.durability.current = Durability.SyncSet([me])
+        next.durability.current = SyncQuorum.SyncSet([me])
         if document.durability.mode == .automatic, mayBeginInQuorum(document) {
             next.durability.mode = .quorum
         }
@@ -64,11 +68,11 @@ extension Node {
             + "source cluster at WAL position \(end)"
         let told = [news] + shutdown + losses
         record(.clusterPromoted, losses.isEmpty ? .notice : .warning, told.joined(separator: "; "))
-        drive(.propose(next))
+        stepRaft(.propose(next))
         return CommandAnswer(verdict: .accepted, content: lines)
     }
 
-    private static func refusalToPromote(losing losses: [String], _ look: SourceView) -> String {
+    private static func refusalToPromote(losing losses: [String], _ look: SourceClusterStatus) -> String {
         let facts = losses.joined(separator: "; ")
         let time =
             look.shutdownTime.map { " The received WAL ends with the source cluster's shutdown at \($0)." }
@@ -78,7 +82,7 @@ extension Node {
     }
 
     /// Returns advice on what the operator can do so that the promotion loses no commits.
-    private static func remedyForLoss(_ look: SourceView) -> String {
+    private static func remedyForLoss(_ look: SourceClusterStatus) -> String {
         look.server?.isPrimary == true
             ? "Demote the source cluster, or shut it down cleanly"
             : "This cluster must see the source shut down cleanly. Do these steps in order: (1) "
@@ -91,7 +95,7 @@ extension Node {
     /// Whether the leader is still receiving WAL from a standby of the source, according to the probe result
     /// `look`. A leader that was not streaming when the source's primary shut down gets the remaining WAL in
     /// this way.
-    private func isCatchingUp(by look: SourceView) -> Bool {
+    private func isCatchingUp(by look: SourceClusterStatus) -> Bool {
         guard let server = look.server, !server.isPrimary, let own = look.own, look.failure == nil else {
             return false
         }
@@ -114,7 +118,7 @@ extension Node {
     /// Returns a warning for each way in which a promotion at the WAL position `end` could lose or damage
     /// data. The result is empty only if the source has shut down cleanly, has not run since, and this member
     /// has all of its WAL.
-    private func losses(ofLeavingAt end: Position, _ look: SourceView) -> [String] {
+    private func losses(ofLeavingAt end: WALPosition, _ look: SourceClusterStatus) -> [String] {
         var losses: [String] = []
         if let server = look.server, server.isPrimary {
             losses.append(
@@ -144,15 +148,6 @@ extension Node {
         }
         return losses + [look.mismatch].compactMap(\.self)
     }
-
-    /// Returns the reason not to promote a member whose WAL ends at `lsn`, if that is less WAL than the
-    /// cluster had when it stopped following its source. Otherwise returns nil.
-    func lackOfSourceWAL(at lsn: LSN, _ document: ClusterDocument) -> String? {
-        guard let end = document.source?.end, lsn < end.lsn else { return nil }
-        return "no available member is known to have all the WAL that this cluster received from its "
-            + "source (up to \(end)). Bring back a member of this cluster that has that WAL; "
-            + "\(Override.wayOut)"
-    }
 }
 
 extension Command {
@@ -167,5 +162,16 @@ extension Command {
             .pause, .resume, .configure, .secure, .promoteCluster, .demoteCluster, .signalSwitchover, .stop:
             false
         }
+    }
+}
+
+extension ClusterDocument {
+    /// Returns the reason not to promote a member whose WAL ends at `lsn`, if that is less WAL than the
+    /// cluster had when it stopped following its source. Otherwise returns nil.
+    func lackOfSourceWAL(at lsn: LSN) -> String? {
+        guard let end = source?.end, lsn < end.lsn else { return nil }
+        return "no available member is known to have all the WAL that this cluster received from its "
+            + "source (up to \(end)). Bring back a member of this cluster that has that WAL; "
+            + "\(OperatorOverride.forceFailoverHint)"
     }
 }

@@ -7,7 +7,7 @@ import Consensus
 extension Node {
     /// Returns the reason why `server` can be neither followed nor cloned if its system identifier differs
     /// from the cluster's. Otherwise returns nil.
-    func otherSystem(at server: SourceView.Server) -> String? {
+    func otherSystem(at server: SourceClusterStatus.SourceServer) -> String? {
         guard let system = document?.systemIdentifier, server.systemIdentifier != system else { return nil }
         guard let major = server.upgrade?.upperBound else {
             return "its system identifier is \(server.systemIdentifier), and this cluster's is \(system)"
@@ -40,7 +40,7 @@ extension Node {
 
     /// Handles `matriarch upgrade` on a standby cluster whose source has been upgraded. The cluster adopts
     /// the source's new system identifier, which makes every member clone its data again.
-    mutating func judgeFollowingUpgrade(
+    mutating func handleStandbyClusterUpgradeCommand(
         to programs: PostgresPrograms, dryRun: Bool, _ document: ClusterDocument
     )
         -> CommandAnswer
@@ -82,7 +82,7 @@ extension Node {
             .upgrade, .notice,
             "the source cluster is being cloned again for PostgreSQL \(programs.major) "
                 + "at an operator's request")
-        drive(.propose(document.following(upgrade, of: server)))
+        stepRaft(.propose(document.following(upgrade, of: server)))
         return CommandAnswer(verdict: .accepted, lines: lines, target: me)
     }
 }

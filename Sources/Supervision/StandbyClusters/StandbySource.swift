@@ -2,7 +2,7 @@ import Consensus
 
 /// The connection settings with which a standby cluster reaches its source, the external primary that it
 /// replicates from.
-public struct SourceLogin: Hashable, Codable, Sendable {
+public struct SourceConnectionSettings: Hashable, Codable, Sendable {
     public struct Host: Hashable, Codable, Sendable, CustomStringConvertible {
         public var address: String
         public var port: Int
@@ -40,10 +40,10 @@ public struct StandbySource: Hashable, Codable, Sendable {
         Member.slotName(for: MemberID(""), prefix: "", distinctBy: MemberID(id))
     }
 
-    public var login: SourceLogin
+    public var login: SourceConnectionSettings
     /// The WAL position at which the cluster stopped following its source; nil until `matriarch cluster
     /// promote` is run. The member that becomes the first primary must have the WAL up to this position.
-    public var end: Position?
+    public var end: WALPosition?
 }
 
 extension ClusterDocument {
@@ -74,16 +74,18 @@ extension ClusterDocument {
     /// Adopts the timeline history of the source `server` as the cluster's history, and records `leader` in
     /// place of a primary. `maximumTimeline` is never lowered, so that no timeline number is used twice, even
     /// after a demotion.
-    mutating func takeHistory(of server: SourceView.Server, by leader: MemberID) {
+    mutating func adoptHistory(of server: SourceClusterStatus.SourceServer, by leader: MemberID) {
         let (timeline, used) = (server.position.timeline, maximumTimeline)
         beginHistory(on: timeline, after: server.forks, by: leader, 0)
         maximumTimeline = max(timeline, used)
         primary = PrimaryRecord(member: leader, epoch: 0, timeline: timeline)
     }
 
-    func upstream(at host: SourceLogin.Host) -> Upstream? { source.map { upstream(at: host, as: $0.login) } }
+    func upstream(at host: SourceConnectionSettings.Host) -> Upstream? {
+        source.map { upstream(at: host, as: $0.login) }
+    }
 
-    func upstream(at host: SourceLogin.Host, as login: SourceLogin) -> Upstream {
+    func upstream(at host: SourceConnectionSettings.Host, as login: SourceConnectionSettings) -> Upstream {
         var upstream = Upstream(
             member: MemberID("the source"), address: host.address, port: host.port,
             applicationName: login.parameters["application_name"] ?? sourceSlot, slot: sourceSlot,
@@ -95,8 +97,8 @@ extension ClusterDocument {
     }
 }
 
-/// The parameters of one probe of the source's hosts. The probe's result is a `SourceView`.
-public struct SourceSurvey: Hashable, Codable, Sendable {
+/// The parameters of one probe of the source's hosts. The probe's result is a `SourceClusterStatus`.
+public struct SourceProbeRequest: Hashable, Codable, Sendable {
     /// The reason for a probe, which determines what the probe does besides querying the hosts.
     public enum Purpose: Hashable, Codable, Sendable {
         /// The leader of a standby cluster polls its source. The probe also maintains the cluster's slot at
@@ -116,21 +118,21 @@ public struct SourceSurvey: Hashable, Codable, Sendable {
     /// cluster has found it.
     public var systemIdentifier: UInt64?
     /// The hosts that, according to the previous probe, do not have this cluster's replication slot.
-    public var hostsWithoutSlot: [SourceLogin.Host] = []
+    public var hostsWithoutSlot: [SourceConnectionSettings.Host] = []
     /// The position up to which the local WAL is compared with the WAL of the server that the probe finds.
     /// Nil skips the comparison.
-    public var own: Position?
+    public var own: WALPosition?
     /// Whether the local Postgres is running as the primary, in which case its WAL continues past `own`.
     var isOwnWriting = false
 }
 
-/// The result of one probe of the source's hosts (see `SourceSurvey`).
-public struct SourceView: Hashable, Codable, Sendable {
+/// The result of one probe of the source's hosts (see `SourceProbeRequest`).
+public struct SourceClusterStatus: Hashable, Codable, Sendable {
     /// A Postgres server of the source that answered the probe.
-    public struct Server: Hashable, Codable, Sendable {
-        public var host: SourceLogin.Host
+    public struct SourceServer: Hashable, Codable, Sendable {
+        public var host: SourceConnectionSettings.Host
         public var systemIdentifier: UInt64
-        public var position: Position
+        public var position: WALPosition
         public var isPrimary: Bool
         /// The timeline switches that lead to the server's current timeline, oldest first.
         public var forks: [TimelineFork] = []
@@ -138,7 +140,10 @@ public struct SourceView: Hashable, Codable, Sendable {
         /// a later major version.
         public var upgrade: ClosedRange<Int>?
 
-        public init(host: SourceLogin.Host, systemIdentifier: UInt64, position: Position, isPrimary: Bool) {
+        public init(
+            host: SourceConnectionSettings.Host, systemIdentifier: UInt64, position: WALPosition,
+            isPrimary: Bool
+        ) {
             (self.host, self.systemIdentifier) = (host, systemIdentifier)
             (self.position, self.isPrimary) = (position, isPrimary)
         }
@@ -146,11 +151,11 @@ public struct SourceView: Hashable, Codable, Sendable {
 
     /// The findings of a monitor that watches the TCP port of the source's primary continuously, in order to
     /// notice a restart between two probes.
-    public struct Port: Hashable, Codable, Sendable {
+    public struct PrimaryPortObservation: Hashable, Codable, Sendable {
         /// The number of times that the port monitor has logged in to a primary of the source.
         public var logins = 0
         /// The end of the primary's WAL at the port monitor's latest login; nil before the first login.
-        public var primaryAt: Position?
+        public var primaryAt: WALPosition?
         /// The reason why a restart of the source's primary since the latest login cannot be ruled out; nil
         /// if it can.
         public var lapse: String? =
@@ -159,15 +164,15 @@ public struct SourceView: Hashable, Codable, Sendable {
         public init() {}
     }
 
-    public var port = Port()
+    public var port = PrimaryPortObservation()
     /// The primary among the source's hosts or, if there is none, the standby with the most WAL. Nil if no
     /// host answered.
-    public var server: Server?
+    public var server: SourceServer?
     /// A standby of the source to stream from instead of `server`, because `server` has removed WAL that this
     /// member needs. Nil in the normal case.
-    public var feeder: SourceLogin.Host?
+    public var feeder: SourceConnectionSettings.Host?
     /// The hosts that are known not to have this cluster's replication slot.
-    public var hostsWithoutSlot: [SourceLogin.Host] = []
+    public var hostsWithoutSlot: [SourceConnectionSettings.Host] = []
     /// The settings, such as `max_connections`, for which the source's WAL requires a higher value than this
     /// member's configuration files have. Each entry has the required value.
     public var raisedLimits: [PostgresSetting] = []
@@ -184,12 +189,12 @@ public struct SourceView: Hashable, Codable, Sendable {
     public var mismatch: String?
     /// The end of the local WAL, read before the hosts were queried. Nil unless the local Postgres is a
     /// standby that follows the source.
-    public var own: Position?
+    public var own: WALPosition?
     /// The timeline switches that lead to the timeline of `own`.
     public var ownForks: [TimelineFork] = []
     /// The end of the local WAL, if its last record is a shutdown checkpoint and no host of the source is a
     /// primary. Otherwise nil.
-    public var shutdown: Position?
+    public var shutdown: WALPosition?
     /// The time in the shutdown checkpoint record at `shutdown`, by the source's clock.
     public var shutdownTime: String?
 
@@ -200,7 +205,7 @@ public struct SourceView: Hashable, Codable, Sendable {
     /// Whether `server` is the very primary that made the probe `plan`, reached under another host name. Two
     /// different primaries would each write their own WAL, so only the same server can have all of the local
     /// WAL on the same timeline.
-    func isOwnPrimary(askedBy plan: SourceSurvey) -> Bool {
+    func isOwnPrimary(askedBy plan: SourceProbeRequest) -> Bool {
         guard plan.isOwnWriting, server?.isPrimary == true, let comparison else { return false }
         return comparison.hasAllOfOwn && comparison.own.timeline == comparison.theirs.timeline
     }

@@ -38,7 +38,7 @@ extension ClusterDocument {
     /// Whether a `standby_source` setting with these `hosts` must block writes. It must if the cluster
     /// neither follows a source nor is demoted, and one of the hosts is not recorded as the source from
     /// before its promotion.
-    fileprivate func isUnfollowed(_ hosts: [SourceLogin.Host]) -> Bool {
+    fileprivate func isUnfollowed(_ hosts: [SourceConnectionSettings.Host]) -> Bool {
         source == nil && demotion == nil && !lacksFormerSource
             && !hosts.allSatisfy((formerSource ?? []).contains)
     }
@@ -48,14 +48,14 @@ extension Node {
     /// The hosts in this member's `standby_source`, for its report to the other members. Without that setting
     /// the value is nil, or empty while the leader has yet to record the former source. It is always nil on a
     /// witness.
-    var sourceHostsToTell: [SourceLogin.Host]? {
+    var sourceHostsToTell: [SourceConnectionSettings.Host]? {
         guard !view.isWitness else { return nil }
         return settings.source?.hosts ?? (document?.lacksFormerSource == true ? [] : nil)
     }
 
     /// The `standby_source` hosts that each data member has last reported, with nil for a member that has
     /// reported none.
-    fileprivate var namedSources: [[SourceLogin.Host]?] {
+    fileprivate var namedSources: [[SourceConnectionSettings.Host]?] {
         (document?.members ?? []).filter { $0.kind == .data }.map {
             $0.id == me ? sourceHostsToTell : peers.report(of: $0.id)?.report.sourceHosts
         }
@@ -65,7 +65,7 @@ extension Node {
     ///
     /// Hosts that were given only to `matriarch cluster demote` are not included. An operator who adds those
     /// hosts to the setting later wants the cluster to refuse writes.
-    func hostsToExempt() -> [SourceLogin.Host] {
+    func hostsToExempt() -> [SourceConnectionSettings.Host] {
         let created = document?.sourceSince == nil ? document?.source?.login.hosts : nil
         let hosts = namedSources.flatMap { $0 ?? [] } + (created ?? []) + (document?.formerSource ?? [])
         return Set(hosts).sorted { $0.description < $1.description }

@@ -37,9 +37,9 @@ extension Node {
             guard why == nil else { continue }
             able.append((member.id, peers.report(of: member.id)?.report.position?.lsn ?? .zero))
         }
-        // A switchover to any of these members loses no data. They are sorted by `Merit` (readiness and
+        // A switchover to any of these members loses no data. They are sorted by `CandidateRank` (readiness and
         // replay time), then by priority, then by WAL position.
-        func order(_ line: (id: MemberID, lsn: LSN)) -> (Merit, Int, LSN) {
+        func order(_ line: (id: MemberID, lsn: LSN)) -> (CandidateRank, Int, LSN) {
             (merit(of: line.id), document.member(line.id)?.priority ?? 1, line.lsn)
         }
         able.sort { left, right in
@@ -50,7 +50,7 @@ extension Node {
 
     /// Returns the reason why `member` is not chosen automatically as a switchover target, or nil if it can
     /// be chosen. Not being a voter is given as the reason only if there is no other reason.
-    func refusalUnnamed(of member: MemberID, in region: String?) -> String? {
+    private func refusalUnnamed(of member: MemberID, in region: String?) -> String? {
         let votes = document?.voters.contains(member) ?? false
         return refusal(of: member, unlessVoter: votes, in: region) ?? refusal(of: member, in: region)
     }
@@ -71,7 +71,9 @@ extension Node {
         else {
             return nil
         }
-        let able = preferringEqualMembers(voters: candidates.filter(canLeadOn)) { spares.filter(canLeadOn) }
+        let able = preferringEqualMembers(voters: candidates.filter(wouldKeepQuorum)) {
+            spares.filter(wouldKeepQuorum)
+        }
         return able.first { slotsLeft(behindBy: $0) == nil } ?? able.first
     }
 
@@ -83,14 +85,15 @@ extension Node {
             now - since < min(raft.timings.lease * 2, Timings.switchoverTimeout)
         else { return false }
         return document.members.contains {
-            isAboutToBeAble($0.id, in: document.primaryRegion, isNamed: false) && canLeadOn($0.id)
+            hasOnlyTemporaryObstacles($0.id, in: document.primaryRegion, isNamed: false)
+                && wouldKeepQuorum($0.id)
         }
     }
 
     /// Whether `successor` could remain the leader after this node stops. This is the same test as
     /// `othersAreMajority`, but if `successor` is not a voter, it uses the voters as they would be after
     /// `successor` has become one.
-    private func canLeadOn(_ successor: MemberID) -> Bool {
+    private func wouldKeepQuorum(_ successor: MemberID) -> Bool {
         guard let document, !document.voters.contains(successor),
             let lent = voters(lendingTo: successor, in: document)
         else { return othersAreMajority }
@@ -100,11 +103,11 @@ extension Node {
     /// The reason why this primary is being stopped without a switchover. Nil if a switchover is possible, or
     /// this member is not a primary that is being stopped.
     var stopWithoutSwitchover: String? {
-        guard isStopping, !view.isReleased, holdsPrimacy, stopCandidate == nil else { return nil }
+        guard isStopping, !view.isReleased, isCurrentPrimary, stopCandidate == nil else { return nil }
         if isPaused { return "the cluster is paused" }
         let able: [MemberID] = candidates + spares
         if able.isEmpty { return noCandidateReason() }
-        if able.contains(where: canLeadOn) { return "the switchover timed out" }
+        if able.contains(where: wouldKeepQuorum) { return "the switchover timed out" }
         let left = document?.voters.all.filter { $0 != me && isReachable($0) }.map(\.name) ?? []
         let names = left.isEmpty ? "none" : left.joined(separator: ", ")
         return "too few other voters are reachable to elect a new primary (reachable: \(names))"
@@ -113,7 +116,7 @@ extension Node {
     /// Chooses the possible targets of a switchover from the `voters` and the `spares`, which are non-voters
     /// that would first have to be given a vote. Members that read the indexes correctly are preferred over
     /// members that do not. Among members that are equal in this respect, voters are preferred.
-    func preferringEqualMembers(voters: [MemberID], spares: () -> [MemberID]) -> [MemberID] {
+    private func preferringEqualMembers(voters: [MemberID], spares: () -> [MemberID]) -> [MemberID] {
         let equalVoters = voters.filter { misreading(of: $0) == nil }
         guard equalVoters.isEmpty else { return equalVoters }
         let spares = spares()

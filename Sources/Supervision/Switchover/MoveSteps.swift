@@ -1,6 +1,6 @@
 import Consensus
 
-/// The rules that move client sessions off the primary before a switchover or a restart. `SessionMove` holds
+/// The rules that move client sessions off the primary before a switchover or a restart. `ClientSessionHandover` holds
 /// the state of such a *move* (docs/internals/sessions.md: A move).
 extension Rule {
     static let tendClients = Rule(
@@ -43,16 +43,18 @@ extension Rule {
         })
 }
 
-extension ClientStep {
-    var kind: OrderKind { if case .drain = self { .drain } else { .prepareClients } }
+extension ClientDrainStep {
+    var kind: PostgresOperationKind { if case .drain = self { .drain } else { .prepareClients } }
 }
 
 extension Node {
     /// The session move whose next step may run now, or nil if there is none. The move waits while a
     /// switchover is running its checkpoints.
-    fileprivate var dueMove: SessionMove? { switchover.run?.phase == .checkpointing ? nil : sessionMove }
+    fileprivate var dueMove: ClientSessionHandover? {
+        switchover.run?.phase == .checkpointing ? nil : sessionMove
+    }
 
-    fileprivate var dueMoveOrder: MoveOrder? {
+    fileprivate var dueMoveOrder: SessionMoveCommand? {
         guard let move = dueMove, let document, let epoch = view.lineage?.epoch else { return nil }
         let reachable = document.members.map(\.id).filter { $0 == me || isReachable($0) }
         return move.order(moveOrders + 1, epoch: epoch, reachable: reachable, at: now)
@@ -65,7 +67,7 @@ extension Node {
     /// pause the sessions that they keep open across the stop.
     var restOfDrain: Duration? { sessionMove.flatMap { $0.isClosed ? $0.restOfDrain(at: now) : nil } }
 
-    mutating func concludeCheckpoint(_ job: Job, forSuccessor: Bool, _ outcome: PostgresOutcome) {
+    mutating func concludeCheckpoint(_ job: PostgresJob, forSuccessor: Bool, _ outcome: PostgresOutcome) {
         leadership?.primary.checkpointEnded(succeeded: outcome.result == .done)
         requests.checkpointEnded(begun: job.since)
         leadership?.demotion.ended(.checkpoint, idleSessions: outcome.idleSessions, at: now)
@@ -84,10 +86,11 @@ extension Node {
             isRestart ? requests.restart?.phase == .readyToStop : switchover.run?.phase == .preparing
         else { return }
         let keeps = document?.keepsSessions == true
-        sessionMove = SessionMove(isRestart: isRestart, keepsSessions: keeps, idleSessions: idleSessions)
+        sessionMove = ClientSessionHandover(
+            isRestart: isRestart, keepsSessions: keeps, idleSessions: idleSessions)
     }
 
-    mutating func orderProxies(_ order: MoveOrder) {
+    mutating func orderProxies(_ order: SessionMoveCommand) {
         moveOrders = order.number
         sessionMove?.gave(order, at: now)
         emit(.orderProxies(order))
@@ -96,7 +99,7 @@ extension Node {
     /// Applies `change` to the current session move, if there is one. During the move's preparation this
     /// counts as progress of the switchover. If the preparation has just finished and took longer than
     /// `staleTime`, the switchover repeats its checkpoints.
-    mutating func changeSessionMove(_ change: (inout SessionMove) -> Void) {
+    mutating func changeSessionMove(_ change: (inout ClientSessionHandover) -> Void) {
         guard var move = sessionMove else { return }
         let wasPreparing = move.isPreparing
         change(&move)
@@ -115,7 +118,8 @@ extension Node {
         let isRestarting =
             requests.restart.map { $0.phase != .stopOrdered || jobs.foreground != nil } == true
             && refusalToRestart == nil
-        guard holdsPrimacy, fence.isAlive, move.isRestart ? isRestarting : switchover.isRunning else {
+        guard isCurrentPrimary, fence.isPostgresAlive, move.isRestart ? isRestarting : switchover.isRunning
+        else {
             sessionMove = nil
             if let job = jobs.cancelClientStep() { emit(.cancelOrder(job.id)) }
             return

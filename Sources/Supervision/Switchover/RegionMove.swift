@@ -37,7 +37,7 @@ extension Node {
             "synchronous_mode is quorum_strict, so \(region) needs \(2 * least) members with valid "
             + "data\(untagged) to keep the current number of synchronous standbys. It has only "
             + "\(syncMembers)"
-        let coming = there.count { counts($0) && isAboutToBeAble($0.id, in: region) }
+        let coming = there.count { counts($0) && hasOnlyTemporaryObstacles($0.id, in: region) }
         return (syncMembers + coming) / 2 < least ? .refused(reason) : .tryAgain(reason)
     }
 
@@ -54,8 +54,8 @@ extension Node {
 
     /// Returns the lines that a dry run of a region move prints: who the new voters will be, and warnings if
     /// the new region has too few members.
-    func moveSteps(_ target: MemberID, _ document: ClusterDocument) -> [AnswerLine] {
-        guard let voters = electorate(around: target, in: document),
+    func moveSteps(_ target: MemberID, _ document: ClusterDocument) -> [CommandOutputLine] {
+        guard let voters = votersAfterMove(around: target, in: document),
             let region = document.member(target)?.region
         else { return [] }
         let names = voters.map(\.name).joined(separator: ", ")
@@ -63,7 +63,7 @@ extension Node {
             "the voters will be \(names), all in region \(region). You can cancel the move until "
             + "the current primary \(me) stops accepting writes. The command for that is "
             + "`matriarch failover --abort`, which also cancels region moves"
-        var lines = [AnswerLine.plain(line)]
+        var lines = [CommandOutputLine.plain(line)]
         if voters.count < 3 {
             let risk =
                 "\(region) will have fewer than three voters, so there will be no automatic failover."
@@ -90,7 +90,7 @@ extension Node {
     /// Returns the voters that the cluster will have after a move to the region of `target`. They are the
     /// largest odd-sized set of that region's eligible members that includes `target`. Returns nil if
     /// `target` is not a member.
-    func electorate(around target: MemberID, in document: ClusterDocument) -> [MemberID]? {
+    func votersAfterMove(around target: MemberID, in document: ClusterDocument) -> [MemberID]? {
         guard let region = document.member(target)?.region else { return nil }
         var there = document
         there.primaryRegion = region

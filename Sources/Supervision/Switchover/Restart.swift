@@ -28,7 +28,7 @@ extension Rule {
 /// Handles an operator's request to restart Postgres while the agent keeps running. A primary keeps its role
 /// and its lease during the restart, so there is no failover.
 extension Node {
-    mutating func takeRestart(_ asker: Requests.Restart.Asker) {
+    mutating func handleRestart(_ asker: PendingRequests.RestartRequest.Requester) {
         if let why = requests.restart == nil ? refusalToRestart : "another restart is already in progress" {
             return reply(
                 .init(verdict: .refused, reason: "\(me)'s Postgres was not restarted: \(why)"), to: asker)
@@ -43,8 +43,10 @@ extension Node {
         if view.isWitness { return "a \(settings.member.kindName) runs no Postgres" }
         if isStopping { return "the node is being stopped" }
         if switchover.isRunning || isSwitchoverPending { return "a switchover is under way" }
-        if view.upgrade?.phase.isUndecided == true || view.isHeldForUpgrade { return "an upgrade is under way" }
-        if !fence.isAlive { return "it is not running" }
+        if view.upgrade?.phase.isUndecided == true || view.isHeldForUpgrade {
+            return "an upgrade is under way"
+        }
+        if !fence.isPostgresAlive { return "it is not running" }
         if postgres.isReplayPaused { return PostgresReport.replayPaused }
         if isHeldFrozen { return "a failover is under way" }
         if store.data.state != .valid { return "it \(store.data.state.condition)" }
@@ -58,16 +60,18 @@ extension Node {
     /// `tryAgain` if the restart has made no progress for too long, or if the node is shutting down.
     mutating func concludeRestart() {
         guard let restart = requests.restart else { return }
-        if restart.phase == .stopOrdered, jobs.foreground == nil, fence.isAlive,
+        if restart.phase == .stopOrdered, jobs.foreground == nil, fence.isPostgresAlive,
             isOpen || (postgres.isStreaming || isWorkingOffDelay) && !isLeader || servesStandbyCluster
         {
             requests.restartAnswered()
-            if let settingsRefusal = postgres.settingsRefusal { return reply(.refused("\(me): \(settingsRefusal)"), to: restart.asker) }
+            if let settingsRefusal = postgres.settingsRefusal {
+                return reply(.refused("\(me): \(settingsRefusal)"), to: restart.asker)
+            }
             let lines = ["Postgres on \(me) was restarted"]
             return reply(CommandAnswer(verdict: .accepted, lines: lines, target: me), to: restart.asker)
         }
         if isProgressing, !isStopping { return requests.restartProgressed(at: now) }
-        let timeout = settings.stopTimeout + Requests.Restart.timeout
+        let timeout = settings.stopTimeout + PendingRequests.RestartRequest.timeout
         guard isStopping || now - restart.progressedAt > timeout else { return }
         requests.restartAnswered()
         let why = decision.reason ?? decision.rule
@@ -75,7 +79,8 @@ extension Node {
             .tryAgain("\(me)'s Postgres is not back up after the restart: \(why)"), to: restart.asker)
     }
 
-    private mutating func reply(_ verdict: CommandAnswer, to asker: Requests.Restart.Asker) {
+    private mutating func reply(_ verdict: CommandAnswer, to asker: PendingRequests.RestartRequest.Requester)
+    {
         switch asker {
         case .request(let request): answer(request, verdict)
         case .forwarded(let id, let channel): send(.commandAnswer(id: id, verdict), to: .channel(channel))

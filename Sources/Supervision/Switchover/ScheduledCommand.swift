@@ -52,7 +52,9 @@ public enum ScheduleChange: Hashable, Codable, Sendable {
 }
 
 extension Node {
-    mutating func judgeSchedule(_ change: ScheduleChange, _ document: ClusterDocument) -> CommandAnswer {
+    mutating func handleScheduleCommand(_ change: ScheduleChange, _ document: ClusterDocument)
+        -> CommandAnswer
+    {
         if switchover.isRunning { return .tryAgain(CommandAnswer.notNow("a switchover is under way")) }
         guard raft.canPropose else {
             return .tryAgain(
@@ -80,7 +82,7 @@ extension Node {
             lines = ["the scheduled \(command.text) is due"]
         }
         for line in lines { record(.scheduled, .notice, line) }
-        drive(.propose(next))
+        stepRaft(.propose(next))
         return CommandAnswer(verdict: .accepted, lines: lines)
     }
 

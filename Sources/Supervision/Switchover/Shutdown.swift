@@ -6,7 +6,7 @@ extension Rule {
     static let stoppedWithoutGuard = Rule(
         name: "stopped-without-guard",
         why: "Postgres is down, so the agent may exit even though matriarch-guard does not answer.",
-        applies: { $0.isStopping && $0.isGuardGone && $0.isPostgresGone }, action: { $0.farewell })
+        applies: { $0.isStopping && $0.isGuardGone && $0.isPostgresGone }, action: { $0.finalShutdownAction })
 
     static let stopAfterHandover = Rule(
         name: "stop-after-handover", why: "A planned stop of the primary begins with a switchover.",
@@ -32,8 +32,9 @@ extension Rule {
     static let stopPostgres = Rule(
         name: "stop-postgres", why: "The node was told to stop.",
         applies: { node in
-            node.isStopping && node.fence.isAlive && !node.switchover.isRunning && !node.isSwitchoverPending
-                && !node.takesVoteBackFirst && !node.awaitsStopCandidate
+            node.isStopping && node.fence.isPostgresAlive && !node.switchover.isRunning
+                && !node.isSwitchoverPending
+                && !node.delaysStopForLentVote && !node.awaitsStopCandidate
         },
         action: { .order(.stop(bound: $0.settings.stopTimeout, isPatient: $0.writesAsPrimary)) })
 
@@ -42,15 +43,19 @@ extension Rule {
         why: "A leader that is shutting down resigns, so that the other members need not wait for its "
             + "lease to expire.",
         applies: {
-            $0.isStopping && !$0.fence.isAlive && $0.isLeader && $0.fence.armedEpoch == nil && !$0.switchover.isRunning
+            $0.isStopping && !$0.fence.isPostgresAlive && $0.isLeader && $0.fence.armedEpoch == nil
+                && !$0.switchover.isRunning
                 && !$0.view.isReleased
         },
         action: { .release(to: $0.restartCandidate, "\($0.me) is being stopped") })
 
     static let stopped = Rule(
         name: "stopped", why: "The agent is shutting down. Postgres has stopped, so the agent exits next.",
-        applies: { $0.isStopping && !$0.fence.isAlive && $0.fence.armedEpoch == nil && !$0.switchover.isRunning },
-        action: { $0.farewell })
+        applies: {
+            $0.isStopping && !$0.fence.isPostgresAlive && $0.fence.armedEpoch == nil
+                && !$0.switchover.isRunning
+        },
+        action: { $0.finalShutdownAction })
 }
 
 extension Node {
@@ -80,7 +85,7 @@ extension Node {
 
     /// The next action of a planned shutdown after Postgres has stopped: cancel any running operation, wait
     /// until the agent's state is saved, and then exit.
-    var farewell: Action {
+    var finalShutdownAction: Action {
         if let work = jobs.foreground {
             return work.isCancelled
                 ? .wait("the agent is \(work.order.kind.activity)")
@@ -94,10 +99,10 @@ extension Node {
 
     /// Announces that this agent is stopping on purpose. The announcement goes to all members and not only to
     /// the leader, because the leader may change before this agent exits.
-    mutating func announceStop() {
+    private mutating func announceStop() {
         alarms.stopping()
         guard isInCluster else { return }
-        var envelope = Envelope(cluster: clusterID, body: .news)
+        var envelope = PeerMessage(cluster: clusterID, body: .news)
         envelope.report = ownReport()
         emit(.send(envelope, to: .everyone))
     }

@@ -22,7 +22,7 @@ struct Switchover: Sendable {
     }
 
     /// The progress of the switchover that this primary is carrying out.
-    struct Run: Sendable {
+    struct ActiveSwitchover: Sendable {
         let target: MemberID
         let startedAt: Instant
         /// The last time that the preparation made progress: the checkpoints finished, idle sessions were
@@ -46,7 +46,7 @@ struct Switchover: Sendable {
         var isStopped: Bool { phase == .stopped }
     }
 
-    private(set) var run: Run?
+    private(set) var run: ActiveSwitchover?
     /// Whether this leader has already started the switchover that the cluster document requests. This keeps
     /// the leader from starting an abandoned switchover again.
     private(set) var hasTriedIntent = false
@@ -56,14 +56,14 @@ struct Switchover: Sendable {
     private(set) var abandonedAt: Instant?
     /// The position where this primary's WAL ends, for the message in which it gives up the leadership. It is
     /// nil except while that message is being sent.
-    private(set) var finalOnRelease: Position?
+    private(set) var finalOnRelease: WALPosition?
     /// The position where the WAL of a cleanly stopped primary ended, and the Raft term that this old primary
     /// gave up. The other members learn it from the old primary's last message. Nil if no recent switchover
     /// is known.
-    private(set) var final: (term: Term, position: Position)?
+    private(set) var final: (term: Term, position: WALPosition)?
     /// How long the old primary had blocked clients when it gave up the Raft term `term`, and when this
     /// member learned of it. Nil if no switchover is known.
-    private(set) var closing: (term: Term, times: ClosingTimes, at: Instant)?
+    private(set) var closing: (term: Term, times: SwitchoverPauseTimes, at: Instant)?
 
     var isRunning: Bool { run != nil }
     var isClosed: Bool { run?.isClosed ?? false }
@@ -72,7 +72,7 @@ struct Switchover: Sendable {
     mutating func offered(at now: Instant) { offeredAt = now }
 
     mutating func begin(to target: MemberID, at now: Instant) {
-        run = Run(target: target, startedAt: now, progressedAt: now)
+        run = ActiveSwitchover(target: target, startedAt: now, progressedAt: now)
         hasTriedIntent = true
     }
 
@@ -82,7 +82,7 @@ struct Switchover: Sendable {
         advance(to: .preparing)
         run?.progressedAt = now
         run?.checkpointedAt = position
-        run?.expectsSlowShutdown = shortest ?? .zero > CheckpointRounds.bearable
+        run?.expectsSlowShutdown = shortest ?? .zero > CheckpointRepeatPolicy.longestAcceptableShutdown
     }
 
     mutating func checkpointBecameStale() { run?.expectsSlowShutdown = true }
@@ -126,12 +126,14 @@ struct Switchover: Sendable {
     /// term `term`.
     ///
     /// - Parameter end: The position where the WAL of the stopped Postgres ends, or nil if it is not known.
-    mutating func releasing(_ term: Term, walEnd end: Position?, at now: Instant) {
+    mutating func releasing(_ term: Term, walEnd end: WALPosition?, at now: Instant) {
         guard let run else { return }
         finalOnRelease = end
         guard let closedAt = run.closedAt else { return }
         let stop = max(0, (now - closedAt).milliseconds - run.drainMilliseconds)
-        closing = (term, ClosingTimes(drainMilliseconds: run.drainMilliseconds, stopMilliseconds: stop), now)
+        closing = (
+            term, SwitchoverPauseTimes(drainMilliseconds: run.drainMilliseconds, stopMilliseconds: stop), now
+        )
     }
 
     mutating func released() { finalOnRelease = nil }
@@ -139,9 +141,9 @@ struct Switchover: Sendable {
     /// Forgets the running switchover. It is called when this member is elected leader or steps down.
     mutating func leadershipChanged() { (run, hasTriedIntent) = (nil, false) }
 
-    mutating func heardFinal(_ position: Position, releasing term: Term) { final = (term, position) }
+    mutating func heardFinal(_ position: WALPosition, releasing term: Term) { final = (term, position) }
 
-    mutating func heard(_ times: ClosingTimes, releasing term: Term, at now: Instant) {
+    mutating func heard(_ times: SwitchoverPauseTimes, releasing term: Term, at now: Instant) {
         if closing?.term != term { closing = (term, times, now) }
     }
 

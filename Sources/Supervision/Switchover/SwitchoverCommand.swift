@@ -9,7 +9,7 @@ extension Node {
         return newest.primaryRegion == region && myRecord?.region == region
     }
 
-    mutating func judgeSwitchover(
+    mutating func handleSwitchoverCommand(
         to wanted: MemberID?, movingTo region: String?, dryRun: Bool, _ reason: String,
         _ document: ClusterDocument
     ) -> CommandAnswer {
@@ -28,7 +28,9 @@ extension Node {
         let candidates = isMoving ? candidates(in: region) : successors
         if wanted == nil, candidates.isEmpty {
             let reason = noCandidateReason(in: isMoving ? region : nil)
-            let passes = document.members.contains { isAboutToBeAble($0.id, in: region, isNamed: isMoving) }
+            let passes = document.members.contains {
+                hasOnlyTemporaryObstacles($0.id, in: region, isNamed: isMoving)
+            }
             return passes ? .tryAgain(reason) : .refused(reason)
         }
         let ready = candidates.filter { backlog(of: $0) == nil }
@@ -38,7 +40,7 @@ extension Node {
             let home = document.member(target)?.region ?? region
             let way =
                 home == region ? "" : ": `matriarch region move \(home)` moves the primary to that region"
-            return isAboutToBeAble(target, in: region) ? .tryAgain(why) : .refused(why + way)
+            return hasOnlyTemporaryObstacles(target, in: region) ? .tryAgain(why) : .refused(why + way)
         }
         if let why = backlog(of: target) ?? slotsLeft(behindBy: target) { return .tryAgain(why) }
         let steps = steps(to: target, document)
@@ -51,18 +53,19 @@ extension Node {
         var next = document
         next.switchover = SwitchoverIntent(target: target, from: me, term: raft.term, reason: reason)
         record(.switchover, .notice, "switching over from \(me) to \(target) (asked by \(reason))")
-        drive(.propose(next))
+        stepRaft(.propose(next))
         return CommandAnswer(verdict: .accepted, content: steps, target: target)
     }
 
-    private func steps(to target: MemberID, _ document: ClusterDocument) -> [AnswerLine] {
+    private func steps(to target: MemberID, _ document: ClusterDocument) -> [CommandOutputLine] {
         let isMoving = document.member(target)?.region != document.primaryRegion
         var steps = ["run a checkpoint on \(me), while clients continue to write"]
         if isMoving, document.durability.isQuorum {
             steps.insert(
                 "make commits on \(me) wait for synchronous standbys in the region of \(target)", at: 0)
         }
-        let votes = isMoving ? moveSteps(target, document) : loanSteps(target, document).map(AnswerLine.plain)
+        let votes =
+            isMoving ? moveSteps(target, document) : loanSteps(target, document).map(CommandOutputLine.plain)
         let rest = [
             "make new clients wait, and stop Postgres on \(me)",
             "\(target) stops replication on the standbys, compares their WAL positions and is promoted"
@@ -77,8 +80,8 @@ extension Node {
             "indexes must be rebuilt after this switchover: \($0.reason)"
         }
         let changes = differences(of: target, from: me).map { $0.text(on: target.name, and: me.name) }
-        return steps.map(AnswerLine.plain) + votes + rest.map(AnswerLine.plain)
-            + ([reindexing].compactMap { $0 } + changes).map(AnswerLine.warning)
+        return steps.map(CommandOutputLine.plain) + votes + rest.map(CommandOutputLine.plain)
+            + ([reindexing].compactMap { $0 } + changes).map(CommandOutputLine.warning)
             + copies.map {
                 .warning(
                     "this switchover may interrupt the clone or rewind of \($0.id), which then has "
@@ -88,7 +91,7 @@ extension Node {
 
     /// Handles the command to abort a switchover. The agent's rules afterwards restore the voters and the
     /// synchronous standbys, if the switchover had changed them.
-    mutating func judgeCallOff(_ document: ClusterDocument) -> CommandAnswer {
+    mutating func handleAbortSwitchoverCommand(_ document: ClusterDocument) -> CommandAnswer {
         guard document.switchover != nil || switchover.isRunning else {
             return CommandAnswer(verdict: .accepted, lines: ["no switchover is under way"])
         }
@@ -104,7 +107,7 @@ extension Node {
         var next = document
         next.switchover = nil
         abandonSwitchover(because: "it was aborted at an operator's request")
-        drive(.propose(next))
+        stepRaft(.propose(next))
         return CommandAnswer(verdict: .accepted, lines: ["\(me) stays primary"])
     }
 
@@ -123,7 +126,8 @@ extension Node {
     /// It uses the newer of two replay positions, one from the member's status report and one seen by the
     /// primary, because under load a report that is a second old is far behind.
     func replayLag(of member: MemberID) -> UInt64? {
-        guard let mine = postgres.report?.position, let told = peers.report(of: member)?.report.replayed else {
+        guard let mine = postgres.report?.position, let told = peers.report(of: member)?.report.replayed
+        else {
             return nil
         }
         return max(told, progress(of: member)?.replayed ?? told).behind(mine.lsn)

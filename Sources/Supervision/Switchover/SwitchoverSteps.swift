@@ -29,9 +29,11 @@ extension Rule {
             + "not been stopped.",
         applies: { node in
             guard let run = node.switchover.run, !run.isClosed else { return false }
-            return node.refusalToGoOn(with: run) != nil
+            return node.reasonToAbandonSwitchover(with: run) != nil
         },
-        action: { node in .abandonSwitchover(node.switchover.run.flatMap(node.refusalToGoOn) ?? "") })
+        action: { node in
+            .abandonSwitchover(node.switchover.run.flatMap(node.reasonToAbandonSwitchover) ?? "")
+        })
 
     static let switchoverCheckpoint = Rule(
         name: "switchover-checkpoint", why: "A checkpoint before the switchover keeps the shutdown short.",
@@ -87,7 +89,7 @@ extension Rule {
         name: "switchover-stop",
         why: "The primary is stopped with a fast shutdown, which sends all remaining WAL to the "
             + "standbys.",
-        applies: { $0.switchover.run?.isStopped == false && $0.fence.isAlive },
+        applies: { $0.switchover.run?.isStopped == false && $0.fence.isPostgresAlive },
         action: { node in
             let (drain, left) = (node.restOfDrain ?? node.settings.drainTimeout, node.standbysLeftBehind)
             let successor = node.successorOfCutShutdown?.synchronousName
@@ -103,7 +105,8 @@ extension Rule {
             "The old primary's shutdown took too long, so it is killed. The switchover waits until "
             + "its processes can no longer run.",
         applies: { node in
-            node.switchover.run?.phase == .closed && node.fence.isAlive && node.fence.armedEpoch == nil && !node.fence.isDoomed
+            node.switchover.run?.phase == .closed && node.fence.isPostgresAlive
+                && node.fence.armedEpoch == nil && !node.fence.isKillPending
                 && node.unkillable == nil
         },
         action: { _ in .kill("the shutdown of Postgres took too long for the switchover") })
@@ -111,7 +114,7 @@ extension Rule {
     static let switchoverStopped = Rule(
         name: "switchover-stopped",
         why: "Postgres has stopped, so this member will not accept writes again before a new election.",
-        applies: { $0.switchover.run?.isStopped == false && !$0.fence.isAlive },
+        applies: { $0.switchover.run?.isStopped == false && !$0.fence.isPostgresAlive },
         action: { _ in .update { $0.switchover.postgresStopped() } })
 
     static let switchoverRelease = Rule(
@@ -156,17 +159,17 @@ extension Node {
     }
 
     /// Makes new clients wait from now on, and sends a heartbeat at once so that the other nodes do the same.
-    mutating func closeClients() {
+    fileprivate mutating func closeClients() {
         let drains = settings.drainTimeout > .zero
         // The proxies disconnect the remaining sessions at this deadline. It includes time for the shutdown,
         // because hundreds of backends need seconds to send their last error message to their clients.
         let end = now + settings.drainTimeout + max(switchoverStopTimeout, Node.usualStopTimeout)
         switchover.closeClients(drainingUntil: drains ? end : nil, at: now)
         sessionMove?.close(draining: settings.drainTimeout, at: now)
-        drive(.beat)
+        stepRaft(.beat)
     }
 
-    mutating func offerSwitchover(_ document: ClusterDocument, _ text: String) -> Bool {
+    fileprivate mutating func offerSwitchover(_ document: ClusterDocument, _ text: String) -> Bool {
         switchover.offered(at: now)
         return propose(document, text)
     }
@@ -207,7 +210,7 @@ extension Node {
     /// be slow. That much WAL means more dirty pages than a disk can write quickly.
     private static let staleBytes: UInt64 = 128 << 20
 
-    mutating func watchSwitchover() {
+    private mutating func watchSwitchover() {
         guard let run = switchover.run, run.phase == .preparing, let lag = replayLag(of: run.target) else {
             return
         }
@@ -219,17 +222,17 @@ extension Node {
     /// Whether the switchover waits for a target that is only temporarily unable to take over, for example
     /// because it lags or has restarted since its last status report. A node that is being stopped waits only
     /// for a lagging target, and otherwise chooses another member.
-    fileprivate func awaitsTarget(of run: Switchover.Run) -> Bool {
+    fileprivate func awaitsTarget(of run: Switchover.ActiveSwitchover) -> Bool {
         guard let region = document?.wantedRegion else { return false }
         // Lag is ignored at the start of the switchover, because every standby appears to lag after the WAL
         // switch that follows a quick checkpoint.
         if isCatchingUp(run.target, in: region) { return now - run.startedAt > Node.reconnectTime }
-        return !isStopping && isAboutToBeAble(run.target, in: region)
+        return !isStopping && hasOnlyTemporaryObstacles(run.target, in: region)
     }
 
     /// Whether the switchover waits for the target to replay its WAL while clients still write. It waits
     /// while the target is more than `maximum_lag_on_failover` behind, or is still reducing its lag.
-    fileprivate func awaitsReplay(in run: Switchover.Run) -> Bool {
+    fileprivate func awaitsReplay(in run: Switchover.ActiveSwitchover) -> Bool {
         guard hasMuchToReplay(run.target) else { return false }
         return backlog(of: run.target) != nil || now - run.progressedAt < Node.reconnectTime
     }
@@ -238,7 +241,7 @@ extension Node {
     /// target that is reconnecting, as every standby does once after its clone, and clients keep writing
     /// meanwhile. The checkpoint phase has no timeout here, because a stalled checkpoint operation ends by
     /// itself.
-    fileprivate func refusalToGoOn(with run: Switchover.Run) -> String? {
+    fileprivate func reasonToAbandonSwitchover(with run: Switchover.ActiveSwitchover) -> String? {
         let timeout = max(Timings.switchoverTimeout, raft.timings.bootWait * 2)
         if run.phase == .preparing, now - run.progressedAt > timeout {
             return refusal(of: run.target, unlessVoter: false, in: document?.wantedRegion)
@@ -246,7 +249,9 @@ extension Node {
         }
         if awaitsTarget(of: run) { return nil }
         let isReconnecting = isRegionReconnecting || now - run.startedAt <= Node.reconnectTime
-        if isReconnecting, isReachable(run.target), peers.report(of: run.target)?.report.unfit == nil { return nil }
+        if isReconnecting, isReachable(run.target), peers.report(of: run.target)?.report.unfit == nil {
+            return nil
+        }
         return refusal(of: run.target, unlessVoter: false, in: document?.wantedRegion)
     }
 

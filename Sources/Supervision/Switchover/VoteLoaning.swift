@@ -89,7 +89,7 @@ extension Node {
         let current = document.voters.current
         guard !current.contains(target) else { return nil }
         if document.member(target)?.region != document.primaryRegion {
-            return electorate(around: target, in: document)
+            return votersAfterMove(around: target, in: document)
         }
         func dispensability(_ id: MemberID) -> (Int, Int, Int, MemberID) {
             let (member, zone) = (document.member(id), document.member(target)?.zone)
@@ -128,7 +128,7 @@ extension Node {
     /// Whether this primary delays its shutdown until a lent vote has been returned, after the switchover for
     /// that shutdown failed. If this member stopped without its vote, it could not become the leader when it
     /// restarts alone. The delay is limited to twice the switchover timeout.
-    var takesVoteBackFirst: Bool {
+    var delaysStopForLentVote: Bool {
         guard let stoppingSince = requests.stoppingSince, writesAsPrimary, document?.loan != nil else {
             return false
         }

@@ -41,9 +41,9 @@ public struct MajorUpgrade: Hashable, Codable, Sendable {
 
     /// The system identifier, timeline history and primary that the cluster had before the upgrade. A
     /// rollback restores these values in the cluster document.
-    public struct History: Hashable, Codable, Sendable {
+    public struct PreUpgradeHistory: Hashable, Codable, Sendable {
         public var system: UInt64
-        var lineages: [Lineage]
+        var lineages: [TimelineRecord]
         var maximumTimeline: Timeline
         var primary: PrimaryRecord
     }
@@ -67,7 +67,7 @@ public struct MajorUpgrade: Hashable, Codable, Sendable {
     /// nil if no standby could be spared.
     public var reserve: MemberID?
     /// The end of the old version's WAL after the primary's clean shutdown; nil until the phase `converting`.
-    public var stoppedAt: Position?
+    public var stoppedAt: WALPosition?
     /// The system identifier of the data directory that `pg_upgrade` produced; nil until `pg_upgrade` has
     /// finished.
     public var newSystem: UInt64?
@@ -75,7 +75,7 @@ public struct MajorUpgrade: Hashable, Codable, Sendable {
     public var programWarnings: [String]?
     /// The cluster's state from before the upgrade, saved for a rollback. Nil until the switch to the new
     /// version.
-    public var former: History?
+    public var former: PreUpgradeHistory?
     /// All system identifiers that the cluster's data has had, in this upgrade and in earlier ones. They
     /// identify a returning member's data as an outdated copy of this cluster.
     public var systems: [UInt64]
@@ -166,7 +166,7 @@ extension ClusterDocument {
 
     /// Returns the cluster document in which a standby cluster has adopted the system identifier and timeline
     /// history of its upgraded `source`. No member has the new data yet, so every member must be cloned.
-    func following(_ upgrade: MajorUpgrade, of source: SourceView.Server) -> ClusterDocument {
+    func following(_ upgrade: MajorUpgrade, of source: SourceClusterStatus.SourceServer) -> ClusterDocument {
         var next = self
         next.upgrade = upgrade
         next = next.advancingUpgrade(to: .finished) {
@@ -180,9 +180,9 @@ extension ClusterDocument {
 
     private mutating func changeSystem(to system: UInt64?, heldBy holders: [MemberID]) {
         systemIdentifier = system
-        (durability.current, durability.next) = (Durability.SyncSet(holders), nil)
+        (durability.current, durability.next) = (SyncQuorum.SyncSet(holders), nil)
         (relays, cascades) = ([], [])
         (backupRecord, backupVerification) = (nil, nil)
-        secondBackups = secondBackups.map { Backups(policy: $0.policy) }
+        secondBackups = secondBackups.map { RepositoryState(policy: $0.policy) }
     }
 }

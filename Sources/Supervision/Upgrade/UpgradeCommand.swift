@@ -12,19 +12,23 @@ public enum UpgradeRequest: Hashable, Codable, Sendable {
 extension Node {
     static let cancellation = "an operator cancelled it"
 
-    mutating func judgeUpgrade(_ request: UpgradeRequest, _ document: ClusterDocument) -> CommandAnswer {
+    mutating func handleUpgradeCommand(_ request: UpgradeRequest, _ document: ClusterDocument)
+        -> CommandAnswer
+    {
         switch request {
         case .begin(let major, let programs, let dryRun):
             let programs = PostgresPrograms(major: major, directory: programs)
-            if view.followsSource { return judgeFollowingUpgrade(to: programs, dryRun: dryRun, document) }
-            return judgeBeginning(with: programs, dryRun: dryRun, document)
-        case .finish(let dryRun): return judgeFinish(dryRun: dryRun, document)
-        case .rollBack(let dryRun): return judgeRollback(dryRun: dryRun, document)
-        case .cancel: return judgeCancel(document)
+            if view.followsSource {
+                return handleStandbyClusterUpgradeCommand(to: programs, dryRun: dryRun, document)
+            }
+            return handleBeginUpgradeCommand(with: programs, dryRun: dryRun, document)
+        case .finish(let dryRun): return handleFinishUpgradeCommand(dryRun: dryRun, document)
+        case .rollBack(let dryRun): return handleRollbackUpgradeCommand(dryRun: dryRun, document)
+        case .cancel: return handleCancelUpgradeCommand(document)
         }
     }
 
-    private mutating func judgeBeginning(
+    private mutating func handleBeginUpgradeCommand(
         with programs: PostgresPrograms, dryRun: Bool, _ document: ClusterDocument
     ) -> CommandAnswer {
         if let reason = changesBlocked(document) { return .tryAgain(reason) }
@@ -65,7 +69,7 @@ extension Node {
         if !dryRun {
             var next = document
             next.upgrade = upgrade
-            drive(.propose(next))
+            stepRaft(.propose(next))
         }
         return CommandAnswer(verdict: .accepted, lines: plan(of: upgrade, document), target: me)
     }
@@ -131,20 +135,22 @@ extension Node {
             + standbys + (upgrade.reserve == nil ? [wayBack] : [])
     }
 
-    private mutating func judgeCancel(_ document: ClusterDocument) -> CommandAnswer {
+    private mutating func handleCancelUpgradeCommand(_ document: ClusterDocument) -> CommandAnswer {
         guard let upgrade = document.upgrade else { return .refused("the cluster has had no upgrade") }
         guard upgrade.phase.isUndecided else { return .refused("nothing to cancel: \(upgrade.summary)") }
         guard raft.canPropose else { return .tryAgain("another change of the cluster is under way") }
-        drive(.propose(document.advancingUpgrade(to: .abandoned) { $0.failure = Node.cancellation }))
+        stepRaft(.propose(document.advancingUpgrade(to: .abandoned) { $0.failure = Node.cancellation }))
         return CommandAnswer(verdict: .accepted, lines: [], target: upgrade.member)
     }
 
-    private mutating func judgeFinish(dryRun: Bool, _ document: ClusterDocument) -> CommandAnswer {
+    private mutating func handleFinishUpgradeCommand(dryRun: Bool, _ document: ClusterDocument)
+        -> CommandAnswer
+    {
         guard let upgrade = document.upgrade else { return .refused("the cluster has had no upgrade") }
         if upgrade.phase == .finished { return CommandAnswer(verdict: .accepted, lines: [upgrade.summary]) }
         guard upgrade.phase == .switched else { return .refused("nothing to finish: \(upgrade.summary)") }
         if let reason = changesBlocked(document) { return .tryAgain(reason) }
-        if !dryRun { drive(.propose(document.advancingUpgrade(to: .finished) { $0.failure = nil })) }
+        if !dryRun { stepRaft(.propose(document.advancingUpgrade(to: .finished) { $0.failure = nil })) }
         let lines =
             upgrade.reserve.map {
                 ["\($0) is upgraded to PostgreSQL \(upgrade.to), and then follows the primary"]
@@ -157,7 +163,9 @@ extension Node {
             target: upgrade.reserve)
     }
 
-    private mutating func judgeRollback(dryRun: Bool, _ document: ClusterDocument) -> CommandAnswer {
+    private mutating func handleRollbackUpgradeCommand(dryRun: Bool, _ document: ClusterDocument)
+        -> CommandAnswer
+    {
         guard let upgrade = document.upgrade else { return .refused("the cluster has had no upgrade") }
         if upgrade.phase.isUndecided {
             return .refused(
@@ -169,7 +177,7 @@ extension Node {
         guard !isDocumentChanging(document), !switchover.isRunning, document.loan == nil else {
             return .tryAgain("another change of the cluster is under way")
         }
-        if !dryRun { drive(.propose(document.advancingUpgrade(to: .rollingBack) { $0.failure = nil })) }
+        if !dryRun { stepRaft(.propose(document.advancingUpgrade(to: .rollingBack) { $0.failure = nil })) }
         let lines = [
             "if you roll back, every write that PostgreSQL \(upgrade.to) has accepted since the "
                 + "upgrade is lost",
@@ -199,7 +207,7 @@ extension Node {
                     + "and can't take over until you run `matriarch upgrade finish` or `matriarch upgrade "
                     + "rollback`. \(limit)")
         }
-        if !upgrade.isTended, let failure = upgrading.tendingFailure {
+        if !upgrade.isTended, let failure = upgrading.maintenanceFailure {
             warnings.append(
                 "backups may fail or queries may be slow, because Matriarch could not update the "
                     + "backup repository or the planner statistics after the version change. It will try "
@@ -214,7 +222,7 @@ extension Node {
     /// Returns the reason for refusing a major upgrade if a reachable member's data properties differ from
     /// this primary's, and nil otherwise. The upgrade copies the primary's catalogs and control file to the
     /// standbys, where they would not match the existing table files.
-    func differenceBeforeUpgrade(_ document: ClusterDocument) -> String? {
+    private func differenceBeforeUpgrade(_ document: ClusterDocument) -> String? {
         for member in document.members where member.id != me && isReachable(member.id) {
             guard let difference = differences(of: member.id, from: me).first else { continue }
             return difference.text(on: member.id.name, and: "the primary \(me)")
@@ -225,7 +233,7 @@ extension Node {
 
     /// On the primary: whether the archive may still lack WAL from former primaries, that is, from before the
     /// segment in which the current timeline began.
-    var isFormerWALUnarchived: Bool {
+    private var isFormerWALUnarchived: Bool {
         guard archiving.isOn == true, let fork = document?.activeLineages.first?.switchLSN else {
             return false
         }

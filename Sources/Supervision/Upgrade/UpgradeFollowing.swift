@@ -15,7 +15,7 @@ extension Rule {
     static let tidyUpgrade = Rule(
         name: "tidy-upgrade",
         why: "The files left over from an upgrade are removed when no member needs them any more.",
-        applies: { $0.areUpgradeFilesSpent && $0.jobs[.upgrade] == nil && $0.mayTry(.tidyUpgrade) },
+        applies: { $0.areUpgradeFilesObsolete && $0.jobs[.upgrade] == nil && $0.mayTry(.tidyUpgrade) },
         action: { $0.orderForStage(.tidy) })
 
     static let relink = Rule(
@@ -25,7 +25,7 @@ extension Rule {
         applies: { $0.mayRelink },
         action: { node in
             guard let upgrade = node.view.upgrade else { return .wait(nil) }
-            if node.fence.isAlive {
+            if node.fence.isPostgresAlive {
                 return node.hasReplayedOldWAL
                     ? .order(.stop(bound: node.settings.stopTimeout, isPatient: true))
                     : .wait("this standby is replaying the remaining WAL of the old PostgreSQL version")
@@ -48,7 +48,7 @@ extension Rule {
         name: "stop-other-system",
         why: "This member's data is from before an upgrade or rollback, so Postgres is stopped "
             + "to keep clients from reading it.",
-        applies: { $0.holdsOtherSystem && $0.fence.isAlive },
+        applies: { $0.holdsOtherSystem && $0.fence.isPostgresAlive },
         action: { .order(.stop(bound: $0.settings.stopTimeout)) })
 
     static let install = Rule(
@@ -67,7 +67,7 @@ extension Rule {
             + "member must be the leader.",
         applies: { node in
             node.holdsOtherSystem && node.isLeader && !node.isReserve && !node.isAlone
-                && (!node.view.followsSource || node.nextHead != nil)
+                && (!node.view.followsSource || node.nextStandbyClusterLeader != nil)
         },
         action: { node in
             guard node.fence.armedEpoch == nil else { return .disarm }
@@ -113,18 +113,19 @@ extension Rule {
 }
 
 extension Node {
-    func upgradeOrder(_ step: UpgradePlan.Step) -> Action {
+    func upgradeOrder(_ step: UpgradeStepPlan.Step) -> Action {
         guard let upgrade = view.upgrade else { return .wait(nil) }
         let programs = PostgresPrograms(major: upgrade.to, directory: upgrade.programs)
-        return .order(.upgrade(UpgradePlan(step: step, id: upgrade.id, programs: programs)))
+        return .order(.upgrade(UpgradeStepPlan(step: step, id: upgrade.id, programs: programs)))
     }
 
     /// Returns the action that performs `step` on the upgrade files on this member's disk, even if those
     /// files belong to another upgrade than the cluster's current one.
-    fileprivate func orderForStage(_ step: UpgradePlan.Step) -> Action {
+    fileprivate func orderForStage(_ step: UpgradeStepPlan.Step) -> Action {
         guard let stage = postgres.report?.upgrade else { return .wait(nil) }
         return .order(
-            .upgrade(UpgradePlan(step: step, id: stage.id, programs: PostgresPrograms(major: stage.major))))
+            .upgrade(
+                UpgradeStepPlan(step: step, id: stage.id, programs: PostgresPrograms(major: stage.major))))
     }
 
     /// Whether standbys should build their data directories for the new version: the upgrade has at least
@@ -140,11 +141,12 @@ extension Node {
     fileprivate var mayRelink: Bool {
         guard isRelinkWanted, let upgrade = view.upgrade, upgrade.member != me, upgrading.failure == nil,
             upgrade.former != nil || !upgrade.isInForce,
-            upgradeStage?.system == nil, store.data.isKnownStandby, let report = postgres.report, !report.isTorn,
+            upgradeStage?.system == nil, store.data.isKnownStandby, let report = postgres.report,
+            !report.isTorn,
             report.systemIdentifier == upgrade.former?.system ?? document?.systemIdentifier
         else { return false }
         if upgrade.isInForce, isReserve || isLeader { return false }
-        guard fence.isAlive else { return postgres.state == .stopped }
+        guard fence.isPostgresAlive else { return postgres.state == .stopped }
         guard postgres.state == .standby, let end = upgrade.stoppedAt, let mine = report.position else {
             return false
         }
@@ -161,7 +163,7 @@ extension Node {
     /// The member's data record with the cluster's new system identifier, which is written before the new
     /// data directory is installed. The write also puts the committed cluster state on disk, so that a
     /// restarted agent knows about the switch to the new data.
-    fileprivate var installRecord: DataRecord {
+    fileprivate var installRecord: LocalDataRecord {
         var record = store.data
         (record.system, record.lostBranches) = (document?.systemIdentifier, nil)
         guard let upgrade = view.upgrade else { return record }
@@ -175,7 +177,7 @@ extension Node {
 
     /// Whether the upgrade files on this member's disk are no longer needed, either by this member or by a
     /// reachable standby that still has the old data.
-    fileprivate var areUpgradeFilesSpent: Bool {
+    fileprivate var areUpgradeFilesObsolete: Bool {
         guard let stage = postgres.report?.upgrade, !mustUndo, !mustInstall else { return false }
         guard let upgrade = view.upgrade, upgrade.id == stage.id else {
             // The cluster state does not mention the upgrade that these files belong to. After a crash, that

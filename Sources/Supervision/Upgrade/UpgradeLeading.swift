@@ -61,7 +61,7 @@ extension Rule {
     static let stopForUpgrade = Rule(
         name: "stop-for-upgrade", why: "An upgrade and its rollback begin with a clean stop of the primary.",
         applies: { node in
-            guard node.view.isHeldForUpgrade, node.isLeader, node.fence.isAlive else { return false }
+            guard node.view.isHeldForUpgrade, node.isLeader, node.fence.isPostgresAlive else { return false }
             return node.ledUpgrade?.phase == .stopping
                 || node.view.upgrade?.phase == .rollingBack && node.fence.armedEpoch != nil
         },
@@ -75,7 +75,7 @@ extension Rule {
             + "PostgreSQL version.",
         applies: { $0.ledUpgrade?.phase == .stopping && $0.raft.canPropose && $0.standbysBehindStop.isEmpty },
         action: { node in
-            node.advanceUpgrade(to: .converting) { $0.stoppedAt = node.postgres.report?.settled }
+            node.advanceUpgrade(to: .converting) { $0.stoppedAt = node.postgres.report?.finalWALPosition }
         })
 
     static let convert = Rule(
@@ -134,7 +134,7 @@ extension Rule {
 extension Node {
     /// How long the upgrade waits without any progress for the standbys to replay the remaining WAL and to
     /// build their new data directories.
-    static let relinkTimeout = Duration.seconds(300)
+    private static let relinkTimeout = Duration.seconds(300)
 
     /// How long an upgrade or its rollback waits for a member that does not answer.
     fileprivate var upgradeTimeout: Duration { max(raft.timings.lease * 3, .seconds(10)) }
@@ -166,15 +166,16 @@ extension Node {
         switch upgrade.phase {
         case .preparing:
             if document?.switchover != nil { return "a switchover was started first" }
-            if jobs[.upgrade] == nil, now - max(upgrading.since, upgrading.progressedAt) >= Node.relinkTimeout,
+            if jobs[.upgrade] == nil,
+                now - max(upgrading.since, upgrading.progressedAt) >= Node.relinkTimeout,
                 let backlog = backlog(among: upgrade.awaited)
             {
                 return backlog
             }
             return isOpen ? nil : "\(me) stopped accepting writes while the upgrade was being prepared"
         case .stopping:
-            if fence.isAlive { return nil }
-            if postgres.report?.settled == nil { return "Postgres on \(me) did not stop cleanly" }
+            if fence.isPostgresAlive { return nil }
+            if postgres.report?.finalWALPosition == nil { return "Postgres on \(me) did not stop cleanly" }
             let waited = now - (leadership?.primary.diedAt ?? upgrading.since)
             return waited < upgradeTimeout
                 ? nil : standbysBehindStop.first.map { "\($0) has not received the primary's last WAL" }
@@ -226,7 +227,9 @@ extension Node {
 
     fileprivate var standbysBehindStop: [MemberID] {
         view.upgrade?.awaited.filter { member in
-            guard let end = postgres.report?.settled, let theirs = peers.report(of: member)?.report.position else {
+            guard let end = postgres.report?.finalWALPosition,
+                let theirs = peers.report(of: member)?.report.position
+            else {
                 return true
             }
             return theirs.timeline != end.timeline || theirs.lsn < end.lsn
@@ -246,7 +249,8 @@ extension Node {
         guard let upgrade = view.upgrade, let reserve = upgrade.reserve, let document,
             let record = document.member(reserve)
         else { return "no member has kept the old data" }
-        guard isReachable(reserve), let heard = reserve == me ? ownReport() : peers.report(of: reserve)?.report
+        guard isReachable(reserve),
+            let heard = reserve == me ? ownReport() : peers.report(of: reserve)?.report
         else { return "\(reserve), which keeps the old data, does not answer" }
         guard heard.dataState == .valid, heard.systemIdentifier == upgrade.former?.system else {
             return "\(reserve) no longer has the old data"

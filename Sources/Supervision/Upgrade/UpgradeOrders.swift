@@ -11,7 +11,7 @@ public struct PostgresPrograms: Hashable, Codable, Sendable {
 }
 
 /// A request to perform one step of a major upgrade on this member.
-public struct UpgradePlan: Hashable, Codable, Sendable {
+public struct UpgradeStepPlan: Hashable, Codable, Sendable {
     /// The operations that a member performs during a major upgrade.
     public enum Step: Hashable, Codable, Sendable {
         /// The running primary creates an empty data directory for the new version, and runs a checkpoint.
@@ -34,7 +34,7 @@ public struct UpgradePlan: Hashable, Codable, Sendable {
         /// The member removes the files that are left over from the upgrade.
         case tidy
 
-        var kind: OrderKind {
+        var kind: PostgresOperationKind {
             switch self {
             case .prepare: .prepareUpgrade
             case .convert: .convert
@@ -54,7 +54,7 @@ public struct UpgradePlan: Hashable, Codable, Sendable {
 }
 
 /// The progress of a major upgrade on one member, as recorded on that member's disk.
-public struct UpgradeStage: Hashable, Codable, Sendable {
+public struct UpgradeFileState: Hashable, Codable, Sendable {
     /// The step that the upgrade has reached in this member's files.
     public enum Step: String, Hashable, Codable, Sendable {
         /// The upgrade has begun, but has produced nothing usable. If it ends at this step, its files only
@@ -62,7 +62,7 @@ public struct UpgradeStage: Hashable, Codable, Sendable {
         case begun = "begun"
         case prepared = "prepared"
         /// `pg_upgrade` has been started. From this step on, Postgres must not be started on the old data
-        /// directory until `UpgradePlan.Step.undo` has restored it.
+        /// directory until `UpgradeStepPlan.Step.undo` has restored it.
         case converting = "converting"
         case converted = "converted"
         case relinked = "relinked"
@@ -87,7 +87,7 @@ public struct UpgradeStage: Hashable, Codable, Sendable {
 
 /// The progress that a standby reports to the Raft leader during a major upgrade, until the cluster switches
 /// to the new version or abandons the upgrade.
-public struct UpgradeProgress: Hashable, Codable, Sendable {
+public struct StandbyUpgradeProgress: Hashable, Codable, Sendable {
     public var id: String
     public var isRelinked: Bool
     public var failure: String?

@@ -4,11 +4,11 @@ import Platform
 
 /// Implements `matriarch backup create` and `matriarch backup list`.
 struct BackupCommand: Subcommand {
-    let conversation: Conversation
+    let conversation: AgentClient
 
     func list() -> ExitCode {
         // This timeout is longer than the agent's own timeout for reading the backup repository.
-        conversation.show(CatalogReports.self, silence: .seconds(3600)) {
+        conversation.show(BackupListReports.self, silence: .seconds(3600)) {
             let views = [$0.first, $0.second].compactMap(\.self).map {
                 BackupListView(report: $0, now: WallClock.now().seconds)
             }
@@ -17,7 +17,7 @@ struct BackupCommand: Subcommand {
     }
 
     func create() -> ExitCode {
-        var (story, hasBegun) = (BackupStory(isTerminal: StandardOutput.isTerminal), false)
+        var (story, hasBegun) = (BackupProgressFormatter(isTerminal: StandardOutput.isTerminal), false)
         let reply = conversation.ask(
             nil, conversation.agentArguments, as: BackupProgress.self,
             each: { progress, _ in
@@ -26,10 +26,10 @@ struct BackupCommand: Subcommand {
                 StandardOutput.write(story.text(for: progress, at: Instant.zero.elapsed.wholeSeconds))
             })
         let code = reply.then { last in
-            guard last.stage == .done else { return fail(.refused, Conversation.unreadable) }
+            guard last.stage == .done else { return fail(.refused, AgentClient.unreadable) }
             if invocation.wantsJSON { StandardOutput.write(jsonOf: last) }
             if let label = last.second {
-                conversation.tell("In the second repository, the backup's label is \(label)")
+                conversation.printLine("In the second repository, the backup's label is \(label)")
             }
             return .done
         }

@@ -5,7 +5,7 @@ import Supervision
 
 /// Formats the output of `matriarch backup list` for one backup repository.
 struct BackupListView {
-    let report: CatalogReport
+    let report: BackupListReport
     let now: Int64
 
     private var hasVersions: Bool { report.backups.contains { $0.major != report.major } }
@@ -20,7 +20,8 @@ struct BackupListView {
         guard !report.backups.isEmpty else { return ["There is no backup yet, so nothing can be restored."] }
         let rows = report.backups.map { backup in
             [
-                backup.label, backup.kind.rawValue, BackupText.time(backup.ended), "\(backup.timeline)",
+                backup.label, backup.kind.rawValue, BackupTimeFormatter.time(backup.ended),
+                "\(backup.timeline)",
                 "\(backup.stop)", backup.bytes.byteSize, backup.storedBytes.byteSize,
                 Self.state(of: backup),
             ] + (hasVersions ? [backup.major.map(String.init) ?? ""] : [])
@@ -38,8 +39,8 @@ struct BackupListView {
 
     private var spans: [String] {
         report.spans.map {
-            "Can be restored to any time between \(BackupText.time($0.from.time)) and "
-                + "\(BackupText.time($0.to.time)) (LSN \($0.from.lsn) to \($0.to.lsn), timeline "
+            "Can be restored to any time between \(BackupTimeFormatter.time($0.from.time)) and "
+                + "\(BackupTimeFormatter.time($0.to.time)) (LSN \($0.from.lsn) to \($0.to.lsn), timeline "
                 + "\($0.timeline)"
                 + (hasVersions ? ", PostgreSQL \($0.major ?? 0))" : ")")
         } + report.gaps.map { "Gap: \($0)" }
@@ -57,7 +58,7 @@ struct BackupListView {
             )
         }
         if let foreign = report.foreignTimelines, !foreign.isEmpty {
-            lines.append("WARNING: " + BackupRecord.text(ofForeign: foreign))
+            lines.append("WARNING: " + RepositorySummary.text(ofForeign: foreign))
         }
         if let failure = report.archiveFailure {
             lines.append("WARNING: WAL is not being archived: \(failure)")
@@ -71,12 +72,13 @@ struct BackupListView {
         if let test = report.verified {
             let target = test.target.map { " and replayed WAL to \($0)" } ?? ""
             let result = test.failure.map { "FAILED: \($0)" } ?? "restored \(test.backup ?? "")\(target)"
-            lines.append("Last restore test: \(BackupText.time(test.ended)) on \(test.member), \(result)")
+            lines.append(
+                "Last restore test: \(BackupTimeFormatter.time(test.ended)) on \(test.member), \(result)")
         } else {
             lines.append("Last restore test: none yet; `matriarch backup verify` runs one")
         }
         let next = report.next.map {
-            "\($0.type.rawValue), " + ($0.time <= now ? "due now" : BackupText.time($0.time))
+            "\($0.type.rawValue), " + ($0.time <= now ? "due now" : BackupTimeFormatter.time($0.time))
         }
         return lines + ["Next backup: \(next ?? "none is scheduled")"]
     }

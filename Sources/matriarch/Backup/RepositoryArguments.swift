@@ -10,14 +10,14 @@ import Supervision
 struct RepositoryArguments {
     /// An error in a flag's value, or in a file that a flag names. The message never quotes a file's content,
     /// which may be secret.
-    struct Problem: Error, CustomStringConvertible {
+    struct BackupArgumentError: Error, CustomStringConvertible {
         let description: String
         /// The command's exit code: `usage` for an invalid flag value, and `refused` for an unreadable or
         /// invalid file.
         var code = ExitCode.usage
     }
 
-    private typealias Name = BackupRepository.Name
+    private typealias Name = BackupRepository.OptionName
     private typealias Option = BackupRepository.Option
 
     private static let mostLocationBytes = 512
@@ -30,15 +30,15 @@ struct RepositoryArguments {
     /// Returns a complete repository definition that is built from the flags alone, for a command that cannot
     /// get the missing values from a running cluster. The pgBackRest stanza is left empty; the caller looks
     /// it up with `PgBackRest.stanzas`.
-    func repository() throws(Problem) -> BackupRepository {
+    func repository() throws(BackupArgumentError) -> BackupRepository {
         let change = try change()
         do { return try change.applied(to: nil, stanza: "") } catch {
-            throw Problem(description: error.description)
+            throw BackupArgumentError(description: error.description)
         }
     }
 
     /// Returns a change that contains only the repository settings that the user has given.
-    func change() throws(Problem) -> RepositoryChange {
+    func change() throws(BackupArgumentError) -> RepositoryChange {
         var change = RepositoryChange()
         change.location = try location(.repository)
         change.options = try endpoint()
@@ -74,17 +74,17 @@ struct RepositoryArguments {
 
     /// Returns the error for an invalid value of `flag`; `right` describes a valid value. The message does
     /// not include the given value, because a URL may contain a password.
-    private func wrong(_ flag: Flag, _ right: String) -> Problem {
-        Problem(description: "--\(flag): must be \(right)")
+    private func wrong(_ flag: Flag, _ right: String) -> BackupArgumentError {
+        BackupArgumentError(description: "--\(flag): must be \(right)")
     }
 
-    private func bad(_ flag: Flag, _ why: String) -> Problem {
-        Problem(description: "--\(flag) \(invocation[flag] ?? ""): \(why)", code: .refused)
+    private func bad(_ flag: Flag, _ why: String) -> BackupArgumentError {
+        BackupArgumentError(description: "--\(flag) \(invocation[flag] ?? ""): \(why)", code: .refused)
     }
 
     // MARK: values
 
-    func location(_ flag: Flag) throws(Problem) -> String? {
+    func location(_ flag: Flag) throws(BackupArgumentError) -> String? {
         guard let given = invocation[flag] else { return nil }
         guard given.utf8.count <= Self.mostLocationBytes, !given.utf8.contains(where: { $0 < 0x20 }) else {
             throw wrong(flag, "one line of at most \(Self.mostLocationBytes) bytes")
@@ -102,15 +102,15 @@ struct RepositoryArguments {
         return start + parts.joined(separator: "/")
     }
 
-    private func options() throws(Problem) -> [Option]? {
+    private func options() throws(BackupArgumentError) -> [Option]? {
         do throws(BackupError) {
             return try invocation[.option]?.split(separator: "\n").map { text throws(BackupError) in
-                try ExtraOption.read(String(text), isFromFile: false)
+                try PgBackRestOptionParser.read(String(text), isFromFile: false)
             }
-        } catch { throw Problem(description: "--option: \(error)") }
+        } catch { throw BackupArgumentError(description: "--option: \(error)") }
     }
 
-    private func endpoint() throws(Problem) -> [Option] {
+    private func endpoint() throws(BackupArgumentError) -> [Option] {
         guard let given = invocation[.s3Endpoint] else { return [] }
         if given.hasPrefix("http://") {
             throw wrong(.s3Endpoint, "an https:// address, because pgBackRest always connects to S3 with TLS")
@@ -126,7 +126,7 @@ struct RepositoryArguments {
 
     /// Returns the non-empty lines of the file that `flag` names, or nil if the flag was not given. A byte
     /// order mark is ignored, and all styles of line ending are accepted.
-    private func lines(of flag: Flag) throws(Problem) -> [String]? {
+    private func lines(of flag: Flag) throws(BackupArgumentError) -> [String]? {
         guard let path = invocation[flag] else { return nil }
         let bytes: [UInt8]
         do { bytes = try Files.readAll(path == "-" ? "/dev/stdin" : path, limit: Self.mostFileBytes) } catch {
@@ -140,11 +140,11 @@ struct RepositoryArguments {
 
     /// Returns the pgBackRest options in the file that `--option-file` names, or nil if the flag was not
     /// given. Comments and section headings, as in a pgbackrest.conf, are skipped.
-    private func secretOptions() throws(Problem) -> [Option]? {
+    private func secretOptions() throws(BackupArgumentError) -> [Option]? {
         guard let lines = try lines(of: .optionFile) else { return nil }
         var options: [Option] = []
         for line in lines where line.prefixMatch(of: #/\s*(#|;|\[|$)/#) == nil {
-            do { options.append(try ExtraOption.read(line, isFromFile: true)) } catch {
+            do { options.append(try PgBackRestOptionParser.read(line, isFromFile: true)) } catch {
                 throw bad(.optionFile, "option \(options.count + 1): \(error)")
             }
         }
@@ -153,10 +153,10 @@ struct RepositoryArguments {
     }
 
     private static func refusal(toSecret text: String) -> String? {
-        PasswordText.problem(with: text, for: "pgBackRest")
+        PasswordValidator.problem(with: text, for: "pgBackRest")
     }
 
-    private func authority() throws(Problem) -> String? {
+    private func authority() throws(BackupArgumentError) -> String? {
         guard let text = try lines(of: .s3CaFile)?.joined(separator: "\n") else { return nil }
         // Only the certificates are extracted, so that a private key in the same file is never sent to the
         // cluster.
@@ -170,13 +170,14 @@ struct RepositoryArguments {
         return certificates
     }
 
-    private func keys(readsEnvironment: Bool) throws(Problem) -> [Option] {
+    private func keys(readsEnvironment: Bool) throws(BackupArgumentError) -> [Option] {
         let lines = try lines(of: .s3KeyFile)
         guard let values = lines.map(credentials) ?? (readsEnvironment ? environment : nil) else { return [] }
         let (key, secret) = (values["AWS_ACCESS_KEY_ID"] ?? "", values["AWS_SECRET_ACCESS_KEY"] ?? "")
         if lines == nil, key.isEmpty, secret.isEmpty { return [] }
         let problem = { (why: String) in
-            lines == nil ? Problem(description: "the environment's S3 keys: \(why)") : bad(.s3KeyFile, why)
+            lines == nil
+                ? BackupArgumentError(description: "the environment's S3 keys: \(why)") : bad(.s3KeyFile, why)
         }
         guard !key.isEmpty, !secret.isEmpty else {
             let other = lines == nil ? "" : ", or else two lines with the key id and the secret key"

@@ -11,7 +11,7 @@ import Supervision
 /// asked for information, such as which backup repository to restore from.
 struct RestoreCommand: Subcommand {
     /// The result of a restore, as `--json` prints it.
-    private struct Receipt: Encodable {
+    private struct RestoreJSONOutput: Encodable {
         let backup: String
         let bytes: UInt64
         let target: String
@@ -31,9 +31,9 @@ struct RestoreCommand: Subcommand {
         }
     }
 
-    private typealias Problem = RepositoryArguments.Problem
+    private typealias Problem = RepositoryArguments.BackupArgumentError
 
-    let conversation: Conversation
+    let conversation: AgentClient
     let configuration: Configuration
 
     func run() -> ExitCode {
@@ -50,7 +50,7 @@ struct RestoreCommand: Subcommand {
             throw BackupError("this node is a \(configuration.nodeKind): run the restore on a data node")
         }
         if case .time(let time) = request.target {
-            conversation.tell(
+            conversation.printLine(
                 "restoring to \(time)" + (request.assumedZone.map { "; time zone assumed: \($0)" } ?? ""))
         }
         let destination = RestoreDestination(
@@ -68,7 +68,8 @@ struct RestoreCommand: Subcommand {
         let nameless = PgBackRest(instance, stanza: "", directory: scratch)
         defer {
             do { try nameless.forget() } catch {
-                Transcript.complain("warning: could not remove \(scratch); remove it by hand: \(error)\n")
+                CommandOutputRecorder.printToStderr(
+                    "warning: could not remove \(scratch); remove it by hand: \(error)\n")
             }
         }
         repository.stanza = try stanza(in: repository, nameless)
@@ -119,7 +120,7 @@ struct RestoreCommand: Subcommand {
     }
 
     private func askAgent() throws -> RestoreSource {
-        conversation.tell("asking the primary to archive its newest WAL")
+        conversation.printLine("asking the primary to archive its newest WAL")
         let reply = conversation.ask(
             nil, invocation.arguments.filter { $0.key == .from }, as: RestoreSource.self,
             silence: .seconds(90))
@@ -129,7 +130,7 @@ struct RestoreCommand: Subcommand {
             throw Problem(description: (reply.failure ?? reply.code.meaning) + advice, code: reply.code)
         }
         if let why = source.whyNoMark ?? source.mark?.failure {
-            Transcript.complain(
+            CommandOutputRecorder.printToStderr(
                 "warning: \(why). This does not stop the restore, but only WAL that is already in the "
                     + "archive can be restored\n")
         }
@@ -188,7 +189,8 @@ struct RestoreCommand: Subcommand {
                 isWanted: RestoreProcess.isWanted)
         } catch let error as BackupError {
             if let other = source.other, RestoreProcess.isWanted() {
-                Transcript.complain("warning: \(source.location): \(error); trying \(other.location)\n")
+                CommandOutputRecorder.printToStderr(
+                    "warning: \(source.location): \(error); trying \(other.location)\n")
                 return try restore(request, from: other, other.tool(on: instance), destination, process)
             }
             throw request.repository.map(error.explained) ?? error
@@ -197,18 +199,18 @@ struct RestoreCommand: Subcommand {
         if let why = chosen.catalog.noteFailure, request.repository != nil {
             warnOfUnreadableRecord(why)
         }
-        if let damage = plan.damage { Transcript.complain("warning: \(damage)\n") }
+        if let damage = plan.damage { CommandOutputRecorder.printToStderr("warning: \(damage)\n") }
         // The disk usage limit does not apply to `--new-cluster`. A new cluster has no clients to protect
         // yet, and this restore may be the only way to recover the data.
-        let work = try RestoreWork(
+        let work = try RestoreDirectoryManager(
             "backup \(plan.backup) with \(request.targetFlag)", into: destination, by: process,
             beside: instance, diskLimit: request.copy == nil ? nil : diskLimit)
         try work.check(needing: plan.neededBytes)
-        var receipt = Receipt(
+        var receipt = RestoreJSONOutput(
             backup: plan.backup, bytes: plan.bytes, target: "\(plan.goal)", timeline: plan.timeline,
             directory: destination.path, port: request.copy?.port, assumedZone: request.assumedZone,
             isDryRun: invocation.has(.dryRun))
-        conversation.tell(
+        conversation.printLine(
             "\(receipt.isDryRun ? "would restore" : "restoring") backup \(plan.backup) "
                 + "(\(plan.bytes.byteSize)) into \(destination.path); WAL is replayed up to "
                 + "\(plan.goal) on timeline \(plan.timeline)")
@@ -216,7 +218,7 @@ struct RestoreCommand: Subcommand {
             let restore = Restore(
                 plan, from: chosen.tool, into: destination.path, for: request.copy == nil ? .cluster : .copy)
             try work.run(log: restore.logFile) { isWanted in
-                let meter = RestoreMeter(conversation)
+                let meter = RestoreProgressPrinter(conversation)
                 defer { meter.end() }
                 let outcome = try restore.run(as: work.name, isWanted: isWanted, onProgress: meter.show)
                 receipt.lastTransaction = outcome.lastCommit?.description
@@ -232,7 +234,7 @@ struct RestoreCommand: Subcommand {
     }
 
     private func warnOfUnreadableRecord(_ why: String) {
-        Transcript.complain(
+        CommandOutputRecorder.printToStderr(
             "warning: the file matriarch.json in the backup repository can't be read "
                 + "(\(why)).\nWithout it, the access rules (pg_hba.conf) come from the backup, and may "
                 + "be outdated.\nAlso, if a copy of this cluster has archived WAL to the same "
@@ -256,7 +258,7 @@ struct RestoreCommand: Subcommand {
             throw BackupError("the restore was interrupted")
         }
         try Restore.finish(in: directory)
-        let (path, user) = (directory.shellWord, OwnUser.name.shellWord)
+        let (path, user) = (directory.shellWord, CurrentUser.name.shellWord)
         let local = "psql -h \(path) -p \(port) -U \(configuration.adminRole.shellWord) postgres"
         return [
             "the restored Postgres accepts connections on 127.0.0.1:\(port), with the passwords "
@@ -271,7 +273,7 @@ struct RestoreCommand: Subcommand {
 
     private func adopt(_ directory: String, by restoring: PostgresInstance) throws -> [String] {
         try instance.keepPrograms(of: restoring)
-        let notes = try CopyAdoption(of: directory, by: instance).run()
+        let notes = try DataDirectoryCopyAdoption(of: directory, by: instance).run()
         try Restore.finish(in: configuration.dataDirectory + ".adopted")
         return notes + [
             "now start matriarchd on this node, and then on the other members, which join the new cluster",

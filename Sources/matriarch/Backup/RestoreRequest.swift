@@ -5,7 +5,7 @@ import Supervision
 
 /// The parsed and validated arguments of `matriarch restore`.
 struct RestoreRequest {
-    typealias Problem = RepositoryArguments.Problem
+    typealias Problem = RepositoryArguments.BackupArgumentError
 
     let target: RestoreTarget
     /// The time zone that was assumed for a `--to-time` value that names no zone; nil otherwise.

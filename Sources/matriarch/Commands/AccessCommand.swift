@@ -5,7 +5,7 @@ import Supervision
 
 /// Implements `matriarch access set|show|check|reset`, which manage the cluster's pg_hba.conf rules.
 struct AccessCommand: Subcommand {
-    let conversation: Conversation
+    let conversation: AgentClient
 
     // MARK: Changing the rules
 
@@ -19,12 +19,12 @@ struct AccessCommand: Subcommand {
                 rulesPath: path(invocation[.file] ?? ""), identPath: invocation[.ident].map(path))
             request.arguments[.file] = try JSON.text(of: proposal)
         } catch { return fail(.refused, "\(error)") }
-        return change(Conversation(socketPath: conversation.socketPath, invocation: request))
+        return change(AgentClient(socketPath: conversation.socketPath, invocation: request))
     }
 
     func reset() -> ExitCode { change(conversation) }
 
-    private func change(_ conversation: Conversation) -> ExitCode {
+    private func change(_ conversation: AgentClient) -> ExitCode {
         let isDryRun = invocation.has(.dryRun)
         if isDryRun || (!invocation.has(.yes) && StandardInput.isTerminal) {
             let (code, preview) = conversation.askForChange(
@@ -35,18 +35,18 @@ struct AccessCommand: Subcommand {
                 return .done
             }
             let warnings = preview.answer.warnings.map { $0 + "\n" }
-            guard warnings.isEmpty || Conversation.confirm(warnings.joined()) else { return .refused }
+            guard warnings.isEmpty || AgentClient.confirm(warnings.joined()) else { return .refused }
         }
         var away: [String] = []
         let closing = "The change is in force on all reachable members"
-        let code = ChangeCommand(conversation: conversation).run(closing: closing, isRepeatable: true) {
+        let code = ClusterChangeRunner(conversation: conversation).run(closing: closing, isRepeatable: true) {
             report in
             away = report.security?.pending ?? []
             return !report.members.contains { $0.reachable && away.contains($0.name) }
         }
         if !away.isEmpty {
             let names = away.joined(separator: ", ")
-            Transcript.complain(
+            CommandOutputRecorder.printToStderr(
                 "warning: the change is not in force yet on \(names). An unreachable member "
                     + "applies the change when it is back\n"
             )
@@ -60,7 +60,7 @@ struct AccessCommand: Subcommand {
         conversation.show(AccessListing.self) { listing in
             StandardOutput.write(invocation.has(.maps) ? listing.ident : listing.rules)
             guard listing.isRedacted else { return }
-            Transcript.complain(
+            CommandOutputRecorder.printToStderr(
                 "note: secrets and comments in the rules are shown only to root and the agent's user\n")
         }
     }
@@ -71,9 +71,9 @@ struct AccessCommand: Subcommand {
             if invocation.wantsJSON { StandardOutput.write(json: reply.json ?? []) }
             let verdict = decision.allowed ? "allowed" : "refused"
             let place = decision.line.map { "line \($0)" } ?? "a rule that Matriarch adds itself"
-            conversation.tell(
+            conversation.printLine(
                 decision.text.map { "\(verdict) by \(place): \($0)" } ?? "refused: no line matches")
-            if let remark = decision.remark { conversation.tell(remark) }
+            if let remark = decision.remark { conversation.printLine(remark) }
             return decision.allowed ? .done : .refused
         }
     }

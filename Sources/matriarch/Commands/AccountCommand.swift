@@ -10,7 +10,7 @@ import Supervision
 /// neither root nor the agent's user, if PGUSER names another role, or if an agent is too old or is not
 /// running.
 struct AccountCommand: Subcommand {
-    let conversation: Conversation
+    let conversation: AgentClient
     let configuration: Configuration
     /// The name of the user or database that was given on the command line.
     private var name: String { invocation[.name] ?? "" }
@@ -30,25 +30,25 @@ struct AccountCommand: Subcommand {
         return .done
     }
 
-    private var access: PrimaryAccess { PrimaryAccess(configuration: configuration) }
+    private var access: PrimaryConnector { PrimaryConnector(configuration: configuration) }
     private var asksAgent: Bool { access.isPrivileged && !access.namesOtherRole }
 
     @discardableResult
     private func perform(_ request: AccountRequest) throws(PostgresError) -> AccountOutcome {
-        let agent = AgentAccounts(
+        let agent = AccountRequestClient(
             send: { conversation.progress(after: $0) }, holdTime: configuration.proxyHoldTime)
         if asksAgent, let outcome = try agent.perform(request) { return outcome }
         return try access.accounts().perform(request)
     }
 
-    private func tell(_ line: String, _ receipt: Receipt) { succeed(receipt, lines: [line]) }
+    private func tell(_ line: String, _ receipt: CommandJSONResult) { succeed(receipt, lines: [line]) }
 
     /// Terminates a dropped role's sessions on the standbys. Dropping the role on the primary does not
     /// terminate those sessions.
-    private func endElsewhere(after outcome: AccountOutcome) {
+    private func terminateSessionsOnStandbys(after outcome: AccountOutcome) {
         guard let role = outcome.roleID else { return }
         let request = AccountRequest(.endSessions, role)
-        let agent = AgentAccounts(send: { conversation.progress(after: $0) }, holdTime: .zero)
+        let agent = AccountRequestClient(send: { conversation.progress(after: $0) }, holdTime: .zero)
         for member in conversation.status()?.members ?? [] {
             // Unreachable standbys are tried too, because their Postgres may still serve read-only sessions
             // while their agent is down. If the agent fails, the request is safe to repeat over a direct
@@ -115,7 +115,7 @@ struct AccountCommand: Subcommand {
 
     func dropUser() -> ExitCode {
         attempt { () throws(PostgresError) in
-            endElsewhere(after: try perform(AccountRequest(.dropUser, name)))
+            terminateSessionsOnStandbys(after: try perform(AccountRequest(.dropUser, name)))
             tell("user \(name) is dropped", .user(name))
         }
     }
@@ -170,7 +170,8 @@ struct AccountCommand: Subcommand {
     private func isAgreed() -> Bool {
         if invocation.has(.yes) || !StandardInput.isTerminal { return true }
         // The question goes to stderr, because with `--json` stdout must contain only one JSON value.
-        Transcript.complain("Database \(name) and all its data will be dropped. Type yes to continue:\n")
+        CommandOutputRecorder.printToStderr(
+            "Database \(name) and all its data will be dropped. Type yes to continue:\n")
         if readLine() == "yes" { return true }
         warn("nothing was changed. To drop the database, repeat the command and type yes, or pass --yes")
         return false
@@ -184,7 +185,7 @@ struct AccountCommand: Subcommand {
         else { return .usage }
         return attempt { () throws(PostgresError) in
             let app = invocation[.app] ?? ""
-            let name = Accounts.name(ofApp: app)
+            let name = AccountManager.name(ofApp: app)
             guard configuration.proxyPort != 0 else {
                 throw PostgresError(
                     .refused, "proxy_port is 0 on this node",
@@ -223,9 +224,9 @@ struct AccountCommand: Subcommand {
     func detach() -> ExitCode {
         attempt { () throws(PostgresError) in
             let app = invocation[.app] ?? ""
-            let name = Accounts.name(ofApp: app)
-            let owner = Accounts.detachedName(name)
-            endElsewhere(after: try perform(AccountRequest(.detach, name)))
+            let name = AccountManager.name(ofApp: app)
+            let owner = AccountManager.detachedName(name)
+            terminateSessionsOnStandbys(after: try perform(AccountRequest(.detach, name)))
             tell(
                 "The application \(app) was detached. Its database \(name) was kept, and is "
                     + "owned by \(owner)",

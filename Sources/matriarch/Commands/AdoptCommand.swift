@@ -25,7 +25,7 @@ struct AdoptCommand {
         // These libpq variables could make matriarchd connect to a different server, or make libpq refuse to
         // connect to a standby.
         for name in ["PGHOSTADDR", "PGSERVICE", "PGTARGETSESSIONATTRS"] { unsetenv(name) }
-        return fail(.refused, "\(ChildProcess.become(arguments[0], arguments))")
+        return fail(.refused, "\(ChildProcess.replaceProcessImage(arguments[0], arguments))")
     }
 
     private static func resolved(_ path: String) -> String? {

@@ -4,7 +4,7 @@ import Supervision
 /// Implements `matriarch alarms`, which lists the problems that need an operator, and exits with 1 if there
 /// are any.
 struct AlarmsCommand: Subcommand {
-    let conversation: Conversation
+    let conversation: AgentClient
 
     func run() -> ExitCode {
         conversation.ask(.status, [:], as: StatusReport.self).then { status in

@@ -3,10 +3,10 @@ import Platform
 
 /// Implements `matriarch certificate authority`, which prints the certificate of the cluster's built-in CA.
 struct CertificateCommand: Subcommand {
-    let conversation: Conversation
+    let conversation: AgentClient
 
     func run() -> ExitCode {
-        conversation.ask(as: AuthorityAnswer.self).then { answer in
+        conversation.ask(as: CACertificateReply.self).then { answer in
             if invocation.wantsJSON {
                 StandardOutput.write(jsonOf: answer)
             } else {
@@ -14,7 +14,7 @@ struct CertificateCommand: Subcommand {
             }
             if answer.ownCertificates.isEmpty { return .done }
             let names = answer.ownCertificates.joined(separator: ", ")
-            Transcript.complain(
+            CommandOutputRecorder.printToStderr(
                 "warning: Postgres on \(names) uses a certificate that was not issued by this "
                     + "certificate authority\n"
             )

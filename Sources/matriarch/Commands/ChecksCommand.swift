@@ -3,7 +3,7 @@ import Supervision
 
 /// Implements `matriarch checks [NODE] [--now]`, which lists the results of the members' health checks.
 struct ChecksCommand: Subcommand {
-    let conversation: Conversation
+    let conversation: AgentClient
 
     func run() -> ExitCode {
         conversation.ask(nil, conversation.agentArguments, as: [MemberCheck].self).then { checks in

@@ -4,7 +4,7 @@ import Supervision
 
 /// Implements `matriarch config show|set|reset`, which manage the cluster-wide settings.
 struct ConfigCommand: Subcommand {
-    let conversation: Conversation
+    let conversation: AgentClient
 
     /// Submits the change of settings that the command's arguments describe, and waits until it has taken
     /// effect.
@@ -18,12 +18,12 @@ struct ConfigCommand: Subcommand {
         }
         // The timeout is longer than usual, because a shorter `lease_duration` takes effect only after the
         // previous, longer lease has expired on all members.
-        let change = ChangeCommand(conversation: conversation, timeout: .seconds(90), show: show)
+        let change = ClusterChangeRunner(conversation: conversation, timeout: .seconds(90), show: show)
         var waiting: String?
         let closing = "Done: the requested settings are stored for all members"
         let code = change.run(closing: closing, isRepeatable: true) {
             let now = Self.waiting(for: wanted, in: $0)
-            if let now, now != waiting { conversation.tell(now) }
+            if let now, now != waiting { conversation.printLine(now) }
             waiting = now
             // The setting `tls` is excluded here, so that a pending change of `tls` that waits for some
             // member does not block changes of other settings.
@@ -33,7 +33,7 @@ struct ConfigCommand: Subcommand {
         if code != .done, let waiting { warn("\(waiting)") }
         let away = wanted.tls == nil && wanted.tlsNames == nil ? [] : pendingMembers()
         if code == .done, !away.isEmpty, !invocation.has(.noWait) {
-            conversation.tell(
+            conversation.printLine(
                 "the change is not yet in force on \(away.joined(separator: ", ")), which can't be reached")
         }
         return code
@@ -66,19 +66,19 @@ struct ConfigCommand: Subcommand {
             + "to apply it"
     }
 
-    private func lines() -> Conversation.Reply<[SharedSettingLine]> {
-        conversation.ask(.configShow, as: [SharedSettingLine].self)
+    private func lines() -> AgentClient.Reply<[SharedSettingRow]> {
+        conversation.ask(.configShow, as: [SharedSettingRow].self)
     }
 
     func show() -> ExitCode { lines().then(show) }
 
-    private func show(_ lines: [SharedSettingLine]) -> ExitCode {
+    private func show(_ lines: [SharedSettingRow]) -> ExitCode {
         if invocation.wantsJSON {
             let shared = lines.filter { $0.origin == nil }
             StandardOutput.write(jsonOf: Dictionary(shared.map { ($0.key, $0.value) }) { $1 })
             for line in shared {
                 for remark in line.remarks ?? [] {
-                    Transcript.complain("warning: \(line.key): \(remark)\n")
+                    CommandOutputRecorder.printToStderr("warning: \(line.key): \(remark)\n")
                 }
             }
             return .done

@@ -7,10 +7,10 @@ import Supervision
 
 /// Implements `matriarch connect`, which runs psql connected to the primary.
 struct ConnectCommand: Subcommand {
-    let conversation: Conversation
+    let conversation: AgentClient
     let configuration: Configuration
 
-    private var access: PrimaryAccess { PrimaryAccess(configuration: configuration) }
+    private var access: PrimaryConnector { PrimaryConnector(configuration: configuration) }
 
     /// Runs psql, either in place of this process, or as a child process whose exit status this process then
     /// exits with. The function returns only if psql cannot be started.
@@ -28,7 +28,7 @@ struct ConnectCommand: Subcommand {
         }
         var login = place
         login["dbname"] = arguments.database ?? ChildProcess.ownEnvironment["PGDATABASE"] ?? place["dbname"]
-        guard isOurs, let refusal = Accounts.refusal(of: login, within: configuration.loginTime),
+        guard isOurs, let refusal = AccountManager.refusal(of: login, within: configuration.loginTime),
             refusal.kind != .timedOut
         else { return becomePsql(at: place) }
         guard refusal.state != .cannotConnectNow else {
@@ -69,7 +69,7 @@ struct ConnectCommand: Subcommand {
 
     private func becomePsql(at place: [String: String]) -> ExitCode {
         export(place)
-        let error = ChildProcess.become(psql, ["psql"] + invocation.rest)
+        let error = ChildProcess.replaceProcessImage(psql, ["psql"] + invocation.rest)
         return fail(.refused, "could not run psql: \(error); install postgresql-client")
     }
 
@@ -88,7 +88,7 @@ struct ConnectCommand: Subcommand {
         guard let status = conversation.status() else { return nil }
         if status.primary == status.node {
             guard becomeAgentsUser() else { return .refused }
-            Transcript.complain(news)
+            CommandOutputRecorder.printToStderr(news)
             return becomePsql(at: place)
         }
         let send: RelayedSession.Send = { [conversation] in conversation.progress(after: $0) }
@@ -96,7 +96,7 @@ struct ConnectCommand: Subcommand {
             warn("the fallback login, which needs no password, failed (\(error))")
             return nil
         }
-        Transcript.complain(news)
+        CommandOutputRecorder.printToStderr(news)
         export(place)
         let program = RelayedProgram(send: send, port: configuration.postgresPort)
         do { exit(try program.run(psql, ["psql"] + invocation.rest)) } catch {

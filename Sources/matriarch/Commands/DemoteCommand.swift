@@ -11,7 +11,7 @@ struct DemoteCommand: Subcommand {
     private static let timeout = Duration.seconds(90)
     private static let reminderInterval = Duration.seconds(10)
 
-    let conversation: Conversation
+    let conversation: AgentClient
 
     func run() -> ExitCode {
         var arguments = invocation.arguments.filter { $0.key == .source }
@@ -22,34 +22,34 @@ struct DemoteCommand: Subcommand {
         guard let steps = plan.value else { return plan.failed() }
         if invocation.has(.dryRun) {
             conversation.show(.init(answer: steps, json: plan.json ?? []))
-            conversation.tell("Nothing was changed")
+            conversation.printLine("Nothing was changed")
             return .done
         }
         // If the plan has warnings, the user must confirm it. Running this command at the wrong site would
         // discard the writes that the user meant to keep.
         let asks = StandardInput.isTerminal && !steps.warnings.isEmpty
-        if !asks { steps.lines.forEach(conversation.tell) }
+        if !asks { steps.lines.forEach(conversation.printLine) }
         guard !asks || conversation.isAgreed(to: steps.lines) else { return .refused }
         var reply = ask(
             arguments, ifLate: "the cluster may or may not be demoted. Repeat the command to find out")
         if invocation.wantsJSON { reply.value?.content.insert(contentsOf: steps.content, at: 0) }
         return reply.then { answer in
             if invocation.wantsJSON { StandardOutput.write(jsonOf: answer) }
-            answer.lines.forEach(conversation.tell)
-            conversation.tell("The cluster is demoted")
+            answer.lines.forEach(conversation.printLine)
+            conversation.printLine("The cluster is demoted")
             return .done
         }
     }
 
-    private func ask(_ arguments: Arguments, ifLate state: String) -> Conversation.Reply<CommandAnswer> {
-        var last = Conversation.Reply<CommandAnswer>(code: .tryAgain)
+    private func ask(_ arguments: Arguments, ifLate state: String) -> AgentClient.Reply<CommandAnswer> {
+        var last = AgentClient.Reply<CommandAnswer>(code: .tryAgain)
         var (reminder, reasons) = (Deadline.after(Self.reminderInterval), Set<String?>())
-        let reply = Wait.run(Self.timeout, every: .milliseconds(20)) { wait in
+        let reply = ProgressTimeout.run(Self.timeout, every: .milliseconds(20)) { wait in
             last = conversation.ask(nil, arguments, as: CommandAnswer.self)
             if reasons.insert(last.failure).inserted { wait.progress() }
             if reminder.isPast, let reason = last.failure {
                 reminder = .after(Self.reminderInterval)
-                conversation.tell("INFO: " + reason)
+                conversation.printLine("INFO: " + reason)
             }
             return last.code == .tryAgain ? nil : last
         }

@@ -6,16 +6,16 @@ import Supervision
 /// Implements `matriarch doctor`, which checks the cluster for problems. Each agent checks its own node. If
 /// the local agent does not answer, this program checks the local machine itself.
 struct DoctorCommand: Subcommand {
-    let conversation: Conversation
+    let conversation: AgentClient
 
     func run(_ sources: ConfigurationSources, _ configuration: Configuration) -> ExitCode {
         var findings = DoctorCommand.settingFindings(sources)
-        let reply = conversation.ask(as: [Finding].self)
+        let reply = conversation.ask(as: [DiagnosticFinding].self)
         if let told = reply.value {
             findings += told
         } else {
             findings.append(DoctorCommand.silence(reply.code, reply.failure ?? reply.code.meaning))
-            findings += MachineFacts(of: configuration).findings
+            findings += HostDiagnostics(of: configuration).findings
             if reply.code == .unreachable { findings += DoctorCommand.portFindings(configuration) }
         }
         // File permissions are checked here too, because a running agent knows only the files in the
@@ -32,9 +32,9 @@ struct DoctorCommand: Subcommand {
 
     /// Prints the findings and a final summary line, and returns the exit code. If a problem needs attention
     /// and the output is JSON or is not a terminal, the summary line goes to stderr instead of stdout.
-    private func show(_ findings: [Finding]) -> ExitCode {
+    private func show(_ findings: [DiagnosticFinding]) -> ExitCode {
         let view = DoctorView(findings: findings, screen: .current)
-        let fails = findings.contains(where: \.needsHands)
+        let fails = findings.contains(where: \.needsOperator)
         let warns = fails && (invocation.wantsJSON || !StandardOutput.isTerminal)
         if invocation.wantsJSON {
             StandardOutput.write(jsonOf: findings)
@@ -48,23 +48,23 @@ struct DoctorCommand: Subcommand {
         return fails ? .refused : .done
     }
 
-    private static func silence(_ code: ExitCode, _ reason: String) -> Finding {
+    private static func silence(_ code: ExitCode, _ reason: String) -> DiagnosticFinding {
         let remedy =
             code == .notPermitted
             ? "run this command as root or as the agent's user"
             : "see journalctl -u matriarchd. If the agent is not running: systemctl start "
                 + "matriarchd"
-        return Finding(.alarm, "agent", reason, remedy: remedy)
+        return DiagnosticFinding(.alarm, "agent", reason, remedy: remedy)
     }
 
-    private static func settingFindings(_ sources: ConfigurationSources) -> [Finding] {
+    private static func settingFindings(_ sources: ConfigurationSources) -> [DiagnosticFinding] {
         switch Configuration.read(sources) {
         case .ok(_, let notices):
-            if notices.isEmpty { return [Finding(.ok, "settings", "all settings are valid")] }
-            return notices.map { Finding(.note, "settings", "\($0)") }
+            if notices.isEmpty { return [DiagnosticFinding(.ok, "settings", "all settings are valid")] }
+            return notices.map { DiagnosticFinding(.note, "settings", "\($0)") }
         case .refused(let errors):
             return errors.map {
-                Finding(
+                DiagnosticFinding(
                     .alarm, "settings", "the agent would not start with these settings: \($0)",
                     remedy: "matriarchd --check-config")
             }
@@ -73,21 +73,21 @@ struct DoctorCommand: Subcommand {
 
     /// The findings about this machine's clock synchronization. This program performs the check instead of
     /// the agent, because systemd denies the agent every system call that could also set the clock.
-    private static var clockFindings: [Finding] {
-        var facts = MachineFacts()
-        facts.isClockKept = WallClock.isKept
+    private static var clockFindings: [DiagnosticFinding] {
+        var facts = HostDiagnostics()
+        facts.isClockSynchronized = WallClock.isSynchronized
         return facts.findings.filter { $0.severity > .ok }
     }
 
     /// Returns a warning for each configured port that is unavailable, because such a port would prevent the
     /// node from starting. The function is called only while no agent is running.
-    private static func portFindings(_ configuration: Configuration) -> [Finding] {
+    private static func portFindings(_ configuration: Configuration) -> [DiagnosticFinding] {
         let own: [(setting: String, port: Int)] = [
             ("http_port", configuration.httpPort), ("peer_port", configuration.peerPort),
         ]
         return (own + configuration.portsToTake).compactMap { setting, port in
             configuration.obstacle(to: setting, port).map { obstacle in
-                Finding(.warning, "ports", obstacle.text, remedy: obstacle.remedy)
+                DiagnosticFinding(.warning, "ports", obstacle.text, remedy: obstacle.remedy)
             }
         }
     }

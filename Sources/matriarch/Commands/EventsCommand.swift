@@ -3,7 +3,7 @@ import Platform
 
 /// Implements `matriarch events`, which prints the cluster's history.
 struct EventsCommand: Subcommand {
-    let conversation: Conversation
+    let conversation: AgentClient
 
     func run() -> ExitCode {
         let view = EventsView(screen: .current)
@@ -13,7 +13,8 @@ struct EventsCommand: Subcommand {
         var events: [LoggedEvent] = []
         let reply = conversation.ask(
             nil, conversation.agentArguments, as: LoggedEvent.self,
-            silence: invocation.has(.follow) ? nil : .seconds(30), onLine: { Transcript.complain($0 + "\n") }
+            silence: invocation.has(.follow) ? nil : .seconds(30),
+            onLine: { CommandOutputRecorder.printToStderr($0 + "\n") }
         ) { event, json in
             if invocation.wantsJSON { return StandardOutput.write(json: json) }
             guard let event else { return }
@@ -25,7 +26,7 @@ struct EventsCommand: Subcommand {
         }
         // `ask` reports a reply without any value as unreadable. That is not an error here, because the
         // history may be empty.
-        let code = reply.failure == Conversation.unreadable ? .done : reply.then { _ in .done }
+        let code = reply.failure == AgentClient.unreadable ? .done : reply.then { _ in .done }
         StandardOutput.write(lines: HistoryEntry.folded(events).flatMap(view.lines))
         return code
     }

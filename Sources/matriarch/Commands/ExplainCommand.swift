@@ -5,10 +5,10 @@ import Supervision
 /// Implements `matriarch explain`, which shows how the primary was chosen and which standbys could be
 /// promoted.
 struct ExplainCommand: Subcommand {
-    let conversation: Conversation
+    let conversation: AgentClient
 
     func run() -> ExitCode {
-        conversation.show(Explanation.self) {
+        conversation.show(ClusterExplanation.self) {
             let isAboutOne = invocation[.node] != nil
             StandardOutput.write(ExplainView(told: $0, screen: .current, isAboutOne: isAboutOne).text)
         }

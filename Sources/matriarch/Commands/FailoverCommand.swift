@@ -17,7 +17,7 @@ struct FailoverCommand: Subcommand {
     /// How long the command waits for the new primary's events, which contain the measured write downtime.
     private static let eventsTimeout = Duration.seconds(5)
     private static let pollInterval = Duration.milliseconds(100)
-    let conversation: Conversation
+    let conversation: AgentClient
 
     func run() -> ExitCode {
         let schedule = ScheduleCommand(conversation: conversation)
@@ -30,7 +30,7 @@ struct FailoverCommand: Subcommand {
                 .refused, "this command is refused, because it needs a primary: \(StandbySource.refusal)")
         }
         if !before.writable, invocation.has(.force) {
-            return ForceCommand(conversation: conversation, before: before).run()
+            return ForcedFailoverCommand(conversation: conversation, before: before).run()
         }
         if let answer = moveUnderWay(before) { return follow(answer, from: before) }
         // A second region move must not wait while a first move has stopped the primary. After the wait, the
@@ -39,14 +39,14 @@ struct FailoverCommand: Subcommand {
         let mayWait = invocation.entry.id != .regionMove && !isSecondMove
         let isWatched = mayWait && !invocation.has(.dryRun) && !invocation.has(.noWait) && !before.paused
         if before.primary == nil, isWatched {
-            return conversation.lackOfPermission() ?? awaitSurvivor(before)
+            return conversation.lackOfPermission() ?? awaitAutomaticFailover(before)
         }
         let (code, accepted) = conversation.askForChange(arguments(before))
         guard let accepted else {
             guard code == .tryAgain, isWatched, let now = poller.poll() else { return code }
             // The request may have failed because the primary was lost a moment ago. In that case the command
             // follows the automatic failover, which may already be complete.
-            return now.primary == nil || now.term > before.term ? awaitSurvivor(before) : code
+            return now.primary == nil || now.term > before.term ? awaitAutomaticFailover(before) : code
         }
         return invocation.has(.dryRun) ? tellPlan(accepted) : follow(accepted.answer, from: before)
     }
@@ -80,13 +80,13 @@ struct FailoverCommand: Subcommand {
     /// Waits for the automatic failover while there is no primary. If the resulting primary is not the one
     /// that the user asked for, for example because the old primary came back, the command starts over and
     /// requests a switchover.
-    func awaitSurvivor(_ before: StatusReport) -> ExitCode {
-        let (code, last) = watch(SurvivorStory(before: before, isForced: invocation.has(.force)))
+    func awaitAutomaticFailover(_ before: StatusReport) -> ExitCode {
+        let (code, last) = watch(AutomaticFailoverReporter(before: before, isForced: invocation.has(.force)))
         guard code == .done, let last else { return code }
         let isThere = invocation[.to].map { $0 == last.primary } ?? (last.primary != before.primary)
         let isHome = invocation[.region].map { $0 == last.region(of: last.primary) } ?? true
         guard isThere, isHome else { return run() }
-        conversation.tell("Failover complete")
+        conversation.printLine("Failover complete")
         return finish(CommandAnswer(verdict: .accepted), under: last.primary)
     }
 
@@ -100,45 +100,48 @@ struct FailoverCommand: Subcommand {
         return CommandAnswer(verdict: .accepted, target: MemberID(target))
     }
 
-    private func tellPlan(_ plan: Conversation.Accepted) -> ExitCode {
+    private func tellPlan(_ plan: AgentClient.AcceptedChange) -> ExitCode {
         if invocation.wantsJSON { StandardOutput.write(json: plan.json) }
-        conversation.tell(plan.answer.target.map { "Would switch over to \($0):" } ?? "Would do nothing:")
-        for line in plan.answer.lines { conversation.tell("  \(line)") }
+        conversation.printLine(
+            plan.answer.target.map { "Would switch over to \($0):" } ?? "Would do nothing:")
+        for line in plan.answer.lines { conversation.printLine("  \(line)") }
         if let seconds = plan.answer.downtimeSeconds {
-            conversation.tell("Writes would stop for about \(Duration.seconds(seconds).roughly)")
+            conversation.printLine("Writes would stop for about \(Duration.seconds(seconds).roughly)")
         }
-        conversation.tell("Nothing was changed")
+        conversation.printLine("Nothing was changed")
         return .done
     }
 
     private func follow(_ answer: CommandAnswer, from before: StatusReport) -> ExitCode {
         guard let target = answer.target?.name else {
-            answer.lines.forEach(conversation.tell)
-            if invocation.entry.id == .failover { conversation.tell("Failover complete") }
+            answer.lines.forEach(conversation.printLine)
+            if invocation.entry.id == .failover { conversation.printLine("Failover complete") }
             return finish(answer, under: before.primary)
         }
-        for line in answer.warnings { Transcript.complain(line + "\n") }
+        for line in answer.warnings { CommandOutputRecorder.printToStderr(line + "\n") }
         if invocation.has(.noWait) {
-            conversation.tell("Failover to \(target) has begun")
+            conversation.printLine("Failover to \(target) has begun")
             return finish(answer, under: target)
         }
         let requested: Version = answer.document ?? .none
         guard let region = invocation[.region], region != before.region(of: before.primary) else {
-            return tell(FailoverStory(before: before, target: target, requested: requested), answer)
+            return tell(
+                SwitchoverProgressReporter(before: before, target: target, requested: requested), answer)
         }
         if invocation.entry.id == .regionMove {
-            return tell(RegionStory(to: region, target: target, requested: requested), answer)
+            return tell(RegionMoveProgressReporter(to: region, target: target, requested: requested), answer)
         }
         return tell(
-            FailoverStory(before: before, target: target, requested: requested, region: region), answer)
+            SwitchoverProgressReporter(before: before, target: target, requested: requested, region: region),
+            answer)
     }
 
-    private func tell(_ story: some SwitchoverStory, _ answer: CommandAnswer) -> ExitCode {
+    private func tell(_ story: some PrimaryChangeReporter, _ answer: CommandAnswer) -> ExitCode {
         let (code, last) = watch(story)
         guard code == .done else { return code }
-        // `region move` needs no summary, because the last line that `RegionStory` prints already names the
+        // `region move` needs no summary, because the last line that `RegionMoveProgressReporter` prints already names the
         // new primary.
-        if story is FailoverStory, !invocation.wantsJSON, let last { tellSummary(last) }
+        if story is SwitchoverProgressReporter, !invocation.wantsJSON, let last { tellSummary(last) }
         return finish(answer, under: last?.primary)
     }
 
@@ -152,16 +155,17 @@ struct FailoverCommand: Subcommand {
             each: { event, _ in
                 if let event { events.append(event) }
             })
-        conversation.tell(FailoverStory.summary(primary: primary, term: report.term, events: events))
+        conversation.printLine(
+            SwitchoverProgressReporter.summary(primary: primary, term: report.term, events: events))
     }
 
     /// Polls the status and prints the progress of a change of primary, until the change completes, is
     /// aborted or times out.
     ///
     /// - Returns: The exit code, and the final status if the change succeeded.
-    private func watch(_ begun: some SwitchoverStory) -> (code: ExitCode, last: StatusReport?) {
+    private func watch(_ begun: some PrimaryChangeReporter) -> (code: ExitCode, last: StatusReport?) {
         var story = begun
-        story.opening().forEach(conversation.tell)
+        story.opening().forEach(conversation.printLine)
         let timeout = invocation[.region] == nil ? FailoverCommand.timeout : FailoverCommand.regionMoveTimeout
         let began = BootClock.now()
         var reminder = WaitReminder(timeout: timeout.wholeSeconds)
@@ -170,7 +174,7 @@ struct FailoverCommand: Subcommand {
         let outcome = poller.wait(timeout, every: Self.pollInterval, progresses: progresses) {
             report -> (ExitCode, StatusReport?)? in
             if let report {
-                story.see(report).forEach(conversation.tell)
+                story.see(report).forEach(conversation.printLine)
                 let work = story.progressing(in: report).flatMap { member in
                     member.reason.map { "\(member.name): \($0)" }
                 }
@@ -183,13 +187,13 @@ struct FailoverCommand: Subcommand {
                 }
             }
             let waited = began.elapsed.wholeSeconds
-            if let line = reminder.line(after: waited, reason: lastReason) { conversation.tell(line) }
+            if let line = reminder.line(after: waited, reason: lastReason) { conversation.printLine(line) }
             return nil
         }
         let late =
             "the change of primary was not finished within \(timeout.wholeSeconds) s, but the "
             + "cluster keeps trying. Current state: "
-        return outcome ?? (fail(poller.codeWhenLate, late + (lastReason ?? "see `matriarch status`")), nil)
+        return outcome ?? (fail(poller.timeoutExitCode, late + (lastReason ?? "see `matriarch status`")), nil)
     }
 
     /// Ends the command successfully. With `--json`, the function prints the agent's reply, with its `target`

@@ -6,20 +6,20 @@ import Platform
 /// Implements `matriarch import patroni` and `matriarch import repmgr`, which convert a configuration file of
 /// those tools and print it as a matriarch.conf.
 struct ImportCommand: Subcommand {
-    let conversation: Conversation
+    let conversation: AgentClient
     let configuration: Configuration
 
     /// The result of the import, as `--json` prints it.
-    private struct Answer: Encodable {
+    private struct ImportJSONOutput: Encodable {
         let configuration: String
         let sources: [String]
         let settings: [String: String]
-        let suggestions: [Translation.Line]
-        let remarks: [Translation.Remark]
+        let suggestions: [ConfigurationImportResult.ImportedSetting]
+        let remarks: [ConfigurationImportResult.ImportRemark]
     }
 
     func run() -> ExitCode {
-        let translation: Translation
+        let translation: ConfigurationImportResult
         do { translation = try translate() } catch {
             return fail(.refused, "\(error)")
         }
@@ -29,13 +29,13 @@ struct ImportCommand: Subcommand {
         }
         let settings = Dictionary(translation.settings.map { ($0.key, $0.value) }) { $1 }
         StandardOutput.write(
-            jsonOf: Answer(
+            jsonOf: ImportJSONOutput(
                 configuration: translation.text, sources: translation.sources, settings: settings,
                 suggestions: translation.suggestions, remarks: translation.remarks))
         return .done
     }
 
-    private func translate() throws(ImportError) -> Translation {
+    private func translate() throws(ImportError) -> ConfigurationImportResult {
         let path = invocation[.file] ?? ""
         let secret = configuration.clusterSecretFile ?? "/etc/matriarch/cluster.secret"
         let present = Files.exists(secret) ? secret : nil

@@ -5,23 +5,24 @@ import Supervision
 /// Implements `matriarch member remove|promote-voter|demote-voter`, which change the cluster's members and
 /// voters.
 struct MemberChangeCommand: Subcommand {
-    let conversation: Conversation
+    let conversation: AgentClient
     /// A function that reads the user's answer to a confirmation prompt. It is nil if stdin is not a
     /// terminal.
     var terminal: (() -> String?)? = StandardInput.isTerminal ? { readLine() } : nil
 
     func remove() -> ExitCode {
         if let code = preliminaries() { return code }
-        let code = ChangeCommand(conversation: conversation).run(closing: "\(name) is removed") { report in
+        let code = ClusterChangeRunner(conversation: conversation).run(closing: "\(name) is removed") {
+            report in
             !report.members.isEmpty && !report.members.contains { $0.name == name }
         }
-        if code == .done { knowledge.forEach(conversation.tell) }
+        if code == .done { retainedSecretsNotice.forEach(conversation.printLine) }
         return code
     }
 
     /// The lines of a notice that lists the secrets that a removed machine still has, and the commands that
     /// replace those secrets.
-    private var knowledge: [String] {
+    private var retainedSecretsNotice: [String] {
         [
             "The removed machine keeps its data, the cluster secret, the key of the agents' certificate",
             "authority, the operator and replication passwords, and any secret in the access rules.",
@@ -35,12 +36,14 @@ struct MemberChangeCommand: Subcommand {
     }
 
     func promoteVoter() -> ExitCode {
-        ChangeCommand(conversation: conversation).run(closing: "\(name) votes") { isVoter(in: $0) == true }
+        ClusterChangeRunner(conversation: conversation).run(closing: "\(name) votes") {
+            isVoter(in: $0) == true
+        }
     }
 
     func demoteVoter() -> ExitCode {
         preliminaries()
-            ?? ChangeCommand(conversation: conversation).run(closing: "\(name) is no longer a voter") {
+            ?? ClusterChangeRunner(conversation: conversation).run(closing: "\(name) is no longer a voter") {
                 isVoter(in: $0) == false
             }
     }
@@ -53,12 +56,12 @@ struct MemberChangeCommand: Subcommand {
         let isDryRun = invocation.has(.dryRun)
         guard isDryRun || terminal != nil && !invocation.has(.yes) else { return nil }
         let question = [Flag.command: invocation.entry.name, .node: name]
-        let reply = conversation.ask(.memberPreview, question, as: MemberPreview.self)
+        let reply = conversation.ask(.memberPreview, question, as: MemberCommandPreview.self)
         guard let preview = reply.value else { return reply.failed() }
         let answer = preview.answer
         guard answer.verdict == .accepted else {
             return fail(
-                answer.verdict == .tryAgain ? .tryAgain : .refused, answer.reason ?? Conversation.unreadable)
+                answer.verdict == .tryAgain ? .tryAgain : .refused, answer.reason ?? AgentClient.unreadable)
         }
         if isDryRun { return show(answer) }
         guard preview.endsFailover else { return nil }
@@ -69,12 +72,12 @@ struct MemberChangeCommand: Subcommand {
         let isRemoval = invocation.entry.id == .memberRemove
         var lines = ["Would \(isRemoval ? "remove" : "demote") \(name):"]
         lines += plan.lines.map { "  \($0)" }
-        if isRemoval { lines += knowledge }
+        if isRemoval { lines += retainedSecretsNotice }
         return succeed(plan, lines: lines + ["Nothing was changed"])
     }
 
     private func confirm(_ question: String) -> ExitCode? {
-        Conversation.confirm(question) { terminal?() } ? nil : .refused
+        AgentClient.confirm(question) { terminal?() } ? nil : .refused
     }
 
     private var name: String { invocation[.node] ?? "" }

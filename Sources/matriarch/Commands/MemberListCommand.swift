@@ -3,10 +3,10 @@ import Platform
 
 /// Implements `matriarch member list`, which prints a table of the cluster's members.
 struct MemberListCommand {
-    let conversation: Conversation
+    let conversation: AgentClient
 
     func run() -> ExitCode {
-        conversation.show([MemberLine].self) { lines in
+        conversation.show([MemberListRow].self) { lines in
             let rows = lines.map { line in
                 [
                     line.name, line.address, line.region, line.kind, line.voter ? "voter" : "learner",

@@ -6,19 +6,20 @@ import Supervision
 /// Reads the password from the file that `--password-file` names, or from stdin if the name is `-`.
 enum PasswordFile {
     /// An error that says why the password file cannot be read, or why its password is invalid.
-    struct Unreadable: Error, CustomStringConvertible { let description: String }
+    struct PasswordFileError: Error, CustomStringConvertible { let description: String }
 
     /// The maximum number of bytes to read. The limit is far above the longest valid password, so that an
-    /// overlong password gets the specific error message of `PasswordText` instead of a read error.
+    /// overlong password gets the specific error message of `PasswordValidator` instead of a read error.
     private static let limit = 64 << 10
 
-    static func read(_ path: String) throws(Unreadable) -> String {
+    static func read(_ path: String) throws(PasswordFileError) -> String {
         do {
-            return try PasswordText.read(
+            return try PasswordValidator.read(
                 path == "-" ? try readInput() : try Files.readAll(path, limit: limit))
         } catch {
-            let problem = error is PasswordText.Problem ? "the password \(error)" : "\(error)"
-            throw Unreadable(description: "--password-file \(path): \(problem)")
+            let problem =
+                error is PasswordValidator.InvalidPasswordError ? "the password \(error)" : "\(error)"
+            throw PasswordFileError(description: "--password-file \(path): \(problem)")
         }
     }
 

@@ -3,13 +3,15 @@ import Supervision
 
 /// Implements `matriarch pause` and `matriarch resume`, which turn automatic failover off and on again.
 struct PauseCommand {
-    let conversation: Conversation
+    let conversation: AgentClient
 
     func pause() -> ExitCode {
-        ChangeCommand(conversation: conversation).run(closing: "The cluster is paused", \.paused)
+        ClusterChangeRunner(conversation: conversation).run(closing: "The cluster is paused", \.paused)
     }
 
     func resume() -> ExitCode {
-        ChangeCommand(conversation: conversation).run(closing: "The cluster is not paused") { !$0.paused }
+        ClusterChangeRunner(conversation: conversation).run(closing: "The cluster is not paused") {
+            !$0.paused
+        }
     }
 }

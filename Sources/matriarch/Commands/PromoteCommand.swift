@@ -9,7 +9,7 @@ struct PromoteCommand: Subcommand {
     /// checks the source cluster.
     private static let timeout = Duration.seconds(40)
 
-    let conversation: Conversation
+    let conversation: AgentClient
 
     func run() -> ExitCode {
         let arguments = invocation.arguments.filter { [Flag.dryRun, .force].contains($0.key) }
@@ -22,16 +22,16 @@ struct PromoteCommand: Subcommand {
         guard let accepted else { return code }
         conversation.show(accepted)
         guard !invocation.has(.dryRun) else {
-            conversation.tell("Nothing was changed")
+            conversation.printLine("Nothing was changed")
             return .done
         }
-        return ChangeCommand(conversation: conversation).watch("The cluster accepts writes", \.writable)
+        return ClusterChangeRunner(conversation: conversation).watch("The cluster accepts writes", \.writable)
     }
 
     /// Sends the request, and retries while the reply is `tryAgain`. The Raft leader gives a final reply only
     /// after a fresh check of the source cluster.
-    private func ask(_ arguments: Arguments) -> (code: ExitCode, accepted: Conversation.Accepted?) {
-        Wait.run(Self.timeout, every: .milliseconds(30)) { _ in
+    private func ask(_ arguments: Arguments) -> (code: ExitCode, accepted: AgentClient.AcceptedChange?) {
+        ProgressTimeout.run(Self.timeout, every: .milliseconds(30)) { _ in
             let reply = conversation.askForChange(arguments, willRetry: true)
             return reply.code == .tryAgain ? nil : reply
         } ?? conversation.askForChange(arguments)

@@ -6,12 +6,12 @@ struct ReinitCommand: Subcommand {
     /// How long the command waits for the clone to finish. If the command times out, the clone still
     /// continues.
     private static let cloneTimeout = Duration.seconds(3600)
-    let conversation: Conversation
+    let conversation: AgentClient
 
     func run() -> ExitCode {
         let name = invocation[.node] ?? ""
         var hasBegun = false
-        var change = ChangeCommand(conversation: conversation, timeout: ReinitCommand.cloneTimeout)
+        var change = ClusterChangeRunner(conversation: conversation, timeout: ReinitCommand.cloneTimeout)
         // In a standby cluster, the leader may accept the request and only then learn that the source cluster
         // has a new system identifier, for example after a major upgrade. The leader cannot clone that
         // source, so the command fails instead of waiting.

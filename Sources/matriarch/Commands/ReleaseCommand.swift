@@ -9,7 +9,7 @@ import Supervision
 /// is converted. If no agent is running, the command converts only this node, by running `matriarchd
 /// --release` as the owner of the state directory.
 struct ReleaseCommand: Subcommand {
-    let conversation: Conversation
+    let conversation: AgentClient
     let configuration: Configuration
 
     /// The extra time that the command gives the agents to stop, in addition to the setting `stop_timeout`.
@@ -23,7 +23,7 @@ struct ReleaseCommand: Subcommand {
     private static let exitTimeout = Duration.seconds(3)
 
     /// The exit code and output of one run of `matriarchd --release`.
-    private struct Outcome {
+    private struct ReleaseProcessResult {
         var code: ExitCode
         var lines: [String] = []
         var error = ""
@@ -31,7 +31,7 @@ struct ReleaseCommand: Subcommand {
 
     func run() -> ExitCode {
         let lastTry = Deadline.after(Self.exitTimeout)
-        return Wait.run(timeout, every: Self.askInterval) { _ -> ExitCode? in
+        return ProgressTimeout.run(timeout, every: Self.askInterval) { _ -> ExitCode? in
             let reply = conversation.ask(.release, [.dryRun: "true"], as: CommandAnswer.self)
             if let plan = reply.value { return releaseCluster(plan.lines) }
             let (code, failure) = (reply.code, reply.failure)
@@ -54,9 +54,9 @@ struct ReleaseCommand: Subcommand {
         guard conversation.isAgreed(to: plan) else { return .refused }
         let code = conversation.askForChange([:]).code
         guard code == .done else { return code }
-        conversation.tell("Waiting until Postgres has stopped")
-        return Wait.run(timeout, every: Self.pollInterval) { _ -> ExitCode? in
-            guard !Sockets.answers(conversation.socketPath) else { return nil }
+        conversation.printLine("Waiting until Postgres has stopped")
+        return ProgressTimeout.run(timeout, every: Self.pollInterval) { _ -> ExitCode? in
+            guard !Sockets.hasListener(conversation.socketPath) else { return nil }
             let outcome = agentProgram([])
             switch outcome.code {
             case .tryAgain: return nil
@@ -89,7 +89,7 @@ struct ReleaseCommand: Subcommand {
         return outcome.code == .tryAgain ? nil : show(outcome)
     }
 
-    private func agentProgram(_ modifiers: [String]) -> Outcome {
+    private func agentProgram(_ modifiers: [String]) -> ReleaseProcessResult {
         var words = [LocalMachine.agentProgram, "--release"]
         words += modifiers + (invocation.config.map { ["--config", $0] } ?? [])
         let places = [configuration.stateDirectory, configuration.dataDirectory]
@@ -98,7 +98,7 @@ struct ReleaseCommand: Subcommand {
             else {
                 let reason =
                     "there are no Matriarch state files in \(places[0]), so there is nothing to release"
-                return Outcome(code: .refused, error: "matriarch: \(reason)\n")
+                return ReleaseProcessResult(code: .refused, error: "matriarch: \(reason)\n")
             }
             words = ServiceUser(owner).running(words)
         }
@@ -106,14 +106,15 @@ struct ReleaseCommand: Subcommand {
             let (exit, output, error) = try ChildProcess.run(
                 words[0], Array(words.dropFirst()), until: .never)
             guard case .status(let status) = exit else {
-                return Outcome(
+                return ReleaseProcessResult(
                     code: .refused,
                     error: "matriarch: `matriarchd --release` was interrupted (\(exit)): run this "
                         + "command again\n")
             }
             let lines = output.split(whereSeparator: \.isNewline).map(String.init)
-            return Outcome(code: ExitCode(rawValue: status) ?? .refused, lines: lines, error: error)
-        } catch { return Outcome(code: .refused, error: "matriarch: \(error)\n") }
+            return ReleaseProcessResult(
+                code: ExitCode(rawValue: status) ?? .refused, lines: lines, error: error)
+        } catch { return ReleaseProcessResult(code: .refused, error: "matriarch: \(error)\n") }
     }
 
     private func show(plan: [String]) -> ExitCode {
@@ -121,8 +122,8 @@ struct ReleaseCommand: Subcommand {
         return succeed(CommandAnswer(verdict: .accepted, lines: plan), lines: lines)
     }
 
-    private func show(_ outcome: Outcome) -> ExitCode {
-        Transcript.complain(outcome.error)
+    private func show(_ outcome: ReleaseProcessResult) -> ExitCode {
+        CommandOutputRecorder.printToStderr(outcome.error)
         guard outcome.code == .done else { return outcome.code }
         return succeed(CommandAnswer(verdict: .accepted, lines: outcome.lines), lines: outcome.lines)
     }

@@ -9,7 +9,7 @@ struct RestartCommand: Subcommand {
     /// 0.4 sends nothing until Postgres has restarted.
     private static let silence = Duration.seconds(200)
     private static let timeout = Duration.seconds(120)
-    let conversation: Conversation
+    let conversation: AgentClient
 
     func run() -> ExitCode {
         if invocation[.node] != nil, invocation.has(.rolling) {
@@ -29,9 +29,9 @@ struct RestartCommand: Subcommand {
         var done = CommandAnswer(verdict: .accepted)
         let code = roll { line in
             done.content.append(line)
-            conversation.tell(line.printed)
+            conversation.printLine(line.printed)
         }
-        if code == .done { conversation.tell("The rolling restart is done") }
+        if code == .done { conversation.printLine("The rolling restart is done") }
         if code == .done, invocation.wantsJSON { StandardOutput.write(jsonOf: done) }
         return code
     }
@@ -45,12 +45,12 @@ struct RestartCommand: Subcommand {
         return notAMember(name, of: members)
     }
 
-    private func ask(_ name: String?) -> (code: ExitCode, accepted: Conversation.Accepted?) {
-        conversation.tell("Restarting Postgres on \(name ?? "this node"): this may take a minute")
+    private func ask(_ name: String?) -> (code: ExitCode, accepted: AgentClient.AcceptedChange?) {
+        conversation.printLine("Restarting Postgres on \(name ?? "this node"): this may take a minute")
         return conversation.askForChange(name.map { [.node: $0] } ?? [:], silence: RestartCommand.silence)
     }
 
-    private func restart(_ name: String, _ tell: (AnswerLine) -> Void) -> ExitCode {
+    private func restart(_ name: String, _ tell: (CommandOutputLine) -> Void) -> ExitCode {
         let (code, accepted) = ask(name)
         accepted?.answer.content.forEach(tell)
         return code
@@ -60,7 +60,7 @@ struct RestartCommand: Subcommand {
     /// and finally restarts the former primary.
     ///
     /// - Parameter settling: How long to wait at the start for a member that is about to become a standby.
-    func roll(settling: Duration = .seconds(30), _ tell: (AnswerLine) -> Void) -> ExitCode {
+    func roll(settling: Duration = .seconds(30), _ tell: (CommandOutputLine) -> Void) -> ExitCode {
         var poller = StatusPoller(conversation)
         guard let before = settledStatus(&poller, within: settling) else { return poller.code }
         guard before.writable || before.followsSource else {
@@ -129,7 +129,7 @@ struct RestartCommand: Subcommand {
     }
 
     /// Returns the members that should be standbys, but that `report` does not list with the role `replica`.
-    private func absentStandbys(_ report: StatusReport) -> [StatusReport.Line] {
+    private func absentStandbys(_ report: StatusReport) -> [StatusReport.MemberStatus] {
         report.members.filter { $0.upstream != nil && $0.role != .replica && $0.name != report.primary }
     }
 
@@ -150,7 +150,7 @@ struct RestartCommand: Subcommand {
         let code = poller.wait(Self.timeout, every: .milliseconds(200), progresses: progresses) {
             $0.map(isDone) == true ? ExitCode.done : nil
         }
-        return code ?? poller.codeWhenLate
+        return code ?? poller.timeoutExitCode
     }
 
     private func stopped(at name: String, _ code: ExitCode) -> ExitCode {

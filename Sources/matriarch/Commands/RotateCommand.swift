@@ -6,7 +6,7 @@ import Supervision
 /// Implements `matriarch secret rotate` and `matriarch password rotate`, which replace the cluster secret or
 /// a role's password on all members.
 struct RotateCommand: Subcommand {
-    let conversation: Conversation
+    let conversation: AgentClient
 
     /// How long the command waits for the standbys to replay the change of the replication password, after
     /// the change has taken effect on the primary. The wait is limited because a delayed standby, or a
@@ -23,8 +23,8 @@ struct RotateCommand: Subcommand {
         }
     }
 
-    private func rotateSecret() throws(Rotation.Failure) -> RotationStory {
-        let rotation = Rotation(conversation: conversation, subject: [:])
+    private func rotateSecret() throws(CredentialRotation.Failure) -> RotationCommandOutput {
+        let rotation = CredentialRotation(conversation: conversation, subject: [:])
         let before = try rotation.progress()
         if invocation.has(.dryRun) {
             let status = try rotation.status()
@@ -32,7 +32,7 @@ struct RotateCommand: Subcommand {
             let missing = (status.security?.withFormerSecret ?? []).filter { !lostProxies.contains($0) }
             if !missing.isEmpty {
                 let names = SecurityStatus.laggards(missing, away: status.away)
-                throw Rotation.Failure(
+                throw CredentialRotation.Failure(
                     .tryAgain,
                     "the previous rotation is not finished: the new keys have not yet reached \(names)"
                 )
@@ -48,12 +48,12 @@ struct RotateCommand: Subcommand {
         return .secret(progress, status)
     }
 
-    private func rotatePassword() throws(Rotation.Failure) -> RotationStory {
+    private func rotatePassword() throws(CredentialRotation.Failure) -> RotationCommandOutput {
         let word = invocation[.role] ?? ""
         guard let role = RotatedRole(rawValue: word) else {
-            throw Rotation.Failure(.usage, RotatedRole.refusal(to: word))
+            throw CredentialRotation.Failure(.usage, RotatedRole.refusal(to: word))
         }
-        let rotation = Rotation(conversation: conversation, subject: [.role: word])
+        let rotation = CredentialRotation(conversation: conversation, subject: [.role: word])
         let before = try rotation.progress()
         let password = try givenPassword() ?? SecureRandom.password()
         if invocation.has(.dryRun) { return .planOfPassword(role, before, try rotation.status()) }
@@ -72,9 +72,9 @@ struct RotateCommand: Subcommand {
         return .password(role, progress, status)
     }
 
-    private func givenPassword() throws(Rotation.Failure) -> String? {
+    private func givenPassword() throws(CredentialRotation.Failure) -> String? {
         do { return try invocation[.passwordFile].map(PasswordFile.read) } catch {
-            throw Rotation.Failure(.usage, "\(error)")
+            throw CredentialRotation.Failure(.usage, "\(error)")
         }
     }
 }

@@ -4,7 +4,7 @@ import Peers
 
 /// Implements `matriarch secret create`, which writes a new random cluster secret to a file.
 struct SecretCommand: Subcommand {
-    let conversation: Conversation
+    let conversation: AgentClient
     let configuration: Configuration
 
     func run() -> ExitCode {
@@ -16,7 +16,8 @@ struct SecretCommand: Subcommand {
                 "Copy this file to every member (owner postgres, mode 0600), and set in matriarch.conf:",
                 "cluster_secret_file = '\(path)'",
             ]
-            return succeed(Receipt.secret(file: path, fingerprint: secret.fingerprint), lines: lines)
+            return succeed(
+                CommandJSONResult.secret(file: path, fingerprint: secret.fingerprint), lines: lines)
         } catch {
             warn("\(error)")
             if case .notPermitted = error.problem { return .notPermitted }

@@ -2,13 +2,13 @@ import Control
 
 /// Implements `matriarch sessions`, which lists the primary's sessions with the clients' real addresses.
 struct SessionsCommand: Subcommand {
-    let conversation: Conversation
+    let conversation: AgentClient
 
     func run() -> ExitCode {
-        var pages: [SessionPage?] = []
-        let reply = conversation.ask(as: SessionPage.self, each: { page, _ in pages.append(page) })
+        var pages: [SessionListPage?] = []
+        let reply = conversation.ask(as: SessionListPage.self, each: { page, _ in pages.append(page) })
         guard reply.code == .done else { return reply.failed() }
-        guard !pages.contains(nil) else { return fail(.refused, Conversation.unreadable) }
+        guard !pages.contains(nil) else { return fail(.refused, AgentClient.unreadable) }
         let list = SessionList(pages.compactMap(\.self))
         succeed(list, lines: list.table)
         if invocation.wantsJSON { return .done }

@@ -6,10 +6,10 @@ import Supervision
 /// from a file and print them as a file.
 struct SettingsFileCommand: Subcommand {
     /// The result of `config apply`, as `--json` prints it.
-    private struct Answer: Encodable {
+    private struct ConfigApplyJSONOutput: Encodable {
         let verdict = CommandAnswer.Verdict.accepted
         let changed: Bool
-        let differences: [SettingsFile.Difference]
+        let differences: [SettingsFile.SettingDifference]
         let lines: [String]
         /// The names of the changed settings that need a restart of Postgres. It is nil if the agent is from
         /// an earlier release that does not report them.
@@ -21,9 +21,9 @@ struct SettingsFileCommand: Subcommand {
         }
     }
 
-    let conversation: Conversation
+    let conversation: AgentClient
 
-    private var present: Conversation.Reply<[String: String]> {
+    private var present: AgentClient.Reply<[String: String]> {
         conversation.ask(.configExport, as: [String: String].self)
     }
 
@@ -43,14 +43,14 @@ struct SettingsFileCommand: Subcommand {
 
     /// Sends `differences` to the agent in the format of `config set` and `config reset`: a `KEY=VALUE` line
     /// for each setting to set, and a line with only the key for each setting to reset.
-    private func submit(_ differences: [SettingsFile.Difference]) -> ExitCode {
+    private func submit(_ differences: [SettingsFile.SettingDifference]) -> ExitCode {
         if differences.isEmpty {
             return show([], restart: [], remarks: ["The cluster has these settings already"])
         }
         var request = invocation
         request.arguments[.file] = differences.map { $0.key + ($0.to.map { "=" + $0 } ?? "") }
             .joined(separator: "\n")
-        let change = Conversation(socketPath: conversation.socketPath, invocation: request)
+        let change = AgentClient(socketPath: conversation.socketPath, invocation: request)
         guard invocation.has(.dryRun) else {
             return ConfigCommand(conversation: change).change {
                 show(differences, restart: $0.needsRestart, remarks: $0.lines)
@@ -64,12 +64,12 @@ struct SettingsFileCommand: Subcommand {
     }
 
     @discardableResult
-    private func show(_ differences: [SettingsFile.Difference], restart: [String]?, remarks: [String])
+    private func show(_ differences: [SettingsFile.SettingDifference], restart: [String]?, remarks: [String])
         -> ExitCode
     {
         let lines = differences.map(\.text) + remarks
         return succeed(
-            Answer(
+            ConfigApplyJSONOutput(
                 changed: !differences.isEmpty, differences: differences, lines: lines, needsRestart: restart),
             lines: lines)
     }

@@ -8,7 +8,7 @@ struct StatusCommand: Subcommand {
     private static let interval = Duration.seconds(1)
     /// How long `--watch` waits for the agent's reply before it reports that the agent is not answering.
     private static let silence = Duration.seconds(3)
-    let conversation: Conversation
+    let conversation: AgentClient
 
     func run() -> ExitCode {
         guard invocation.has(.watch) else { return show() }
@@ -20,7 +20,7 @@ struct StatusCommand: Subcommand {
     private var node: String? { invocation[.node] }
 
     private func show() -> ExitCode {
-        let proofs = invocation.has(.check) ? prove() : nil
+        let proofs = invocation.has(.check) ? rerunReadinessChecks() : nil
         let reply = conversation.ask(as: StatusReport.self)
         if invocation.wantsJSON, node == nil, let json = reply.json {
             StandardOutput.write(json: json)
@@ -40,7 +40,7 @@ struct StatusCommand: Subcommand {
     /// Has the members run their readiness checks again for `--check`, and returns the results. Returns nil
     /// if that request fails. The caller then relies on the status alone, and reports any error when it
     /// requests the status.
-    private func prove() -> [MemberCheck]? {
+    private func rerunReadinessChecks() -> [MemberCheck]? {
         var arguments = [Flag.round: "true"]
         arguments[.node] = node
         return conversation.ask(.checks, arguments, as: [MemberCheck].self).value
@@ -53,7 +53,7 @@ struct StatusCommand: Subcommand {
         return false
     }
 
-    private func lines(_ report: StatusReport, _ screen: Screen) -> [String] {
+    private func lines(_ report: StatusReport, _ screen: TerminalFormatter) -> [String] {
         let view = StatusView(report: report, screen: screen, isWide: invocation.has(.wide))
         guard let member = report.members.first(where: { $0.name == node }) else { return view.lines }
         return MemberView(member: member, status: view).lines
@@ -73,9 +73,9 @@ struct StatusCommand: Subcommand {
     /// the last status stays on the screen together with its age.
     private func watch() -> ExitCode {
         var last: (report: StatusReport, at: Instant)?
-        StandardOutput.write(Screen.control("2J"))
+        StandardOutput.write(TerminalFormatter.control("2J"))
         while true {
-            let screen = Screen.current
+            let screen = TerminalFormatter.current
             let reply = conversation.ask(as: StatusReport.self, silence: Self.silence)
             if let report = reply.value { last = (report, BootClock.now()) }
             // A reply that cannot be decoded does not end the loop, because it may come from an agent that is
@@ -88,7 +88,7 @@ struct StatusCommand: Subcommand {
             if let failure = reply.failure {
                 let age = last.map { " The status below is \($0.at.elapsed.wholeSeconds) s old." }
                 lines =
-                    screen.hang(screen.paint(failure + "." + (age ?? ""), .bad), behind: "") + [""] + lines
+                    screen.wrap(screen.paint(failure + "." + (age ?? ""), .bad), behind: "") + [""] + lines
             }
             draw(lines, screen)
             Deadline.pause(StatusCommand.interval)
@@ -97,9 +97,9 @@ struct StatusCommand: Subcommand {
 
     /// Draws `lines` over the previous content of the screen. To avoid flicker, the screen is not cleared
     /// first. Instead, the rest of each line is erased, and finally everything below the last line.
-    private func draw(_ lines: [String], _ screen: Screen) {
+    private func draw(_ lines: [String], _ screen: TerminalFormatter) {
         let room = max(1, (StandardOutput.size?.rows ?? 24) - 1)
-        let shown = lines.prefix(room).map { screen.cut($0) + Screen.control("K") + "\n" }.joined()
-        StandardOutput.write(Screen.control("H") + shown + Screen.control("J"))
+        let shown = lines.prefix(room).map { screen.cut($0) + TerminalFormatter.control("K") + "\n" }.joined()
+        StandardOutput.write(TerminalFormatter.control("H") + shown + TerminalFormatter.control("J"))
     }
 }

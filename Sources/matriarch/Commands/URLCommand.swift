@@ -4,7 +4,7 @@ import Supervision
 
 /// Implements `matriarch url`, which prints the URL that an application uses to connect to the cluster.
 struct URLCommand: Subcommand {
-    let conversation: Conversation
+    let conversation: AgentClient
     let configuration: Configuration
 
     func run() -> ExitCode {
@@ -45,7 +45,7 @@ struct URLCommand: Subcommand {
             database: invocation[.database] ?? "postgres", timeout: configuration.loginTime,
             isPooled: !isReadOnly && configuration.proxyPoolerPort != 0)
         let text = url.text(format)
-        succeed(Receipt.url(text), lines: [text])
+        succeed(CommandJSONResult.url(text), lines: [text])
         if let advice = url.advice(format) { warn(advice) }
         return .done
     }

@@ -7,14 +7,14 @@ import Supervision
 /// of PostgreSQL. The agents do the work. The command only submits the request and polls the cluster's
 /// status.
 struct UpgradeCommand: Subcommand {
-    let conversation: Conversation
+    let conversation: AgentClient
 
     /// How long the command waits for an agent that does not answer, or for the members to start after the
     /// upgrade.
     private static let timeout = Duration.seconds(120)
 
     /// Encodes two values as a single JSON object that has the keys of both.
-    private struct Both<First: Encodable, Second: Encodable>: Encodable {
+    private struct MergedJSONObject<First: Encodable, Second: Encodable>: Encodable {
         let first: First
         let second: Second
 
@@ -32,12 +32,12 @@ struct UpgradeCommand: Subcommand {
         arguments[.dryRun] = nil
         let (code, plan) = conversation.askForChange(arguments)
         guard let plan = plan?.answer else { return code }
-        for line in plan.lines { conversation.tell("- \(line)") }
+        for line in plan.lines { conversation.printLine("- \(line)") }
         if invocation.has(.dryRun) {
             let closing = "no member found a problem that prevents the upgrade; nothing was changed"
-            return succeed(Both(first: plan, second: findings), lines: [closing])
+            return succeed(MergedJSONObject(first: plan, second: findings), lines: [closing])
         }
-        guard invocation.has(.yes) || Conversation.confirm() else { return .refused }
+        guard invocation.has(.yes) || AgentClient.confirm() else { return .refused }
         arguments[.yes] = "true"
         let before = conversation.status()?.upgrade?.id
         return carryOut(arguments, beside: findings) { status in
@@ -49,7 +49,7 @@ struct UpgradeCommand: Subcommand {
         }
     }
 
-    static func progressOfClones(in status: StatusReport, to major: Int) -> Progress {
+    static func progressOfClones(in status: StatusReport, to major: Int) -> UpgradeRequestState {
         let left = status.members.filter { line in
             line.reachable && line.role != .witness && line.role != .proxy
                 && !(line.serving && line.state == .started && line.version?.hasPrefix("\(major)") == true)
@@ -84,7 +84,7 @@ struct UpgradeCommand: Subcommand {
         guard let plan else { return code }
         if invocation.has(.dryRun) {
             conversation.show(plan)
-            conversation.tell("nothing was changed")
+            conversation.printLine("nothing was changed")
             return .done
         }
         return conversation.isAgreed(to: plan.answer.lines, asks: asks) ? nil : .refused
@@ -107,7 +107,7 @@ struct UpgradeCommand: Subcommand {
     ///   finding blocks the upgrade.
     private func check(_ arguments: Arguments) -> (ExitCode, UpgradeReport?) {
         if arguments[.to] != nil {
-            conversation.tell(
+            conversation.printLine(
                 "the members are checking whether the upgrade is possible; with many tables "
                     + "this can take minutes"
             )
@@ -116,11 +116,11 @@ struct UpgradeCommand: Subcommand {
         guard let report = reply.value else { return (reply.failed(), nil) }
         for finding in report.findings {
             let kind = finding.severity == .alarm ? "obstacle" : finding.severity.rawValue
-            conversation.tell("\(kind) on \(finding.node): \(finding.text)")
-            if let remedy = finding.remedy { conversation.tell("  remedy: \(remedy)") }
+            conversation.printLine("\(kind) on \(finding.node): \(finding.text)")
+            if let remedy = finding.remedy { conversation.printLine("  remedy: \(remedy)") }
         }
         if let seconds = report.seconds {
-            conversation.tell(
+            conversation.printLine(
                 "pg_upgrade --link took \((seconds * 10).rounded() / 10) s on a copy of the schema: expect "
                     + "writes to stop for that time plus a few seconds")
         }
@@ -128,14 +128,14 @@ struct UpgradeCommand: Subcommand {
         let reason = "the checks found obstacles to the upgrade; nothing was changed"
         if invocation.wantsJSON {
             StandardOutput.write(
-                jsonOf: Both(first: CommandFailure(.refused, reason: reason), second: report))
+                jsonOf: MergedJSONObject(first: CommandFailure(.refused, reason: reason), second: report))
         }
         return (fail(.refused, reason), nil)
     }
 
     /// The state of a requested upgrade, cancellation, finish or rollback, as derived from the cluster's
     /// status.
-    enum Progress: Equatable {
+    enum UpgradeRequestState: Equatable {
         /// The operation is in progress. The command waits in this state without a timeout.
         case working
         /// The operation has been carried out, and the members are starting Postgres.
@@ -150,13 +150,13 @@ struct UpgradeCommand: Subcommand {
     /// derives the operation's progress from each status.
     private func carryOut(
         _ arguments: Arguments, beside findings: UpgradeReport? = nil,
-        judge: (StatusReport) -> Progress
+        judge: (StatusReport) -> UpgradeRequestState
     ) -> ExitCode {
         let (code, accepted) = conversation.askForChange(arguments)
         guard let answer = accepted?.answer else { return code }
         var poller = StatusPoller(conversation)
         var (told, reason) = ("", "a majority of the voters has not confirmed the request yet")
-        let outcome = Wait.run(Self.timeout, every: .milliseconds(100)) { wait -> ExitCode? in
+        let outcome = ProgressTimeout.run(Self.timeout, every: .milliseconds(100)) { wait -> ExitCode? in
             guard let status = poller.poll(), let version = status.document,
                 version >= answer.document ?? version
             else {
@@ -173,24 +173,25 @@ struct UpgradeCommand: Subcommand {
                 wait.progress()
                 let clones = "the members are being cloned; `matriarch status` shows their progress"
                 let summary = status.source == nil ? status.upgrade?.summary ?? told : clones
-                if summary != told { conversation.tell(summary) }
+                if summary != told { conversation.printLine(summary) }
                 told = summary
             }
             return nil
         }
         if let outcome { return outcome }
-        return fail(poller.codeWhenLate, "the cluster is not ready yet (\(reason)): see `matriarch status`")
+        return fail(
+            poller.timeoutExitCode, "the cluster is not ready yet (\(reason)): see `matriarch status`")
     }
 
     private func conclude(_ answer: CommandAnswer, _ status: StatusReport, _ findings: UpgradeReport?)
         -> ExitCode
     {
-        let result = Both(first: answer, second: ["upgrade": status.upgrade])
+        let result = MergedJSONObject(first: answer, second: ["upgrade": status.upgrade])
         var lines = status.upgrade.map { [$0.summary] + $0.warnings } ?? []
         if findings != nil, let said = status.upgrade?.programWarnings {
             lines += said.map { "pg_upgrade said: \($0)" } + ["`matriarch status` shows what is left to do"]
         }
         guard let findings else { return succeed(result, lines: lines) }
-        return succeed(Both(first: result, second: findings), lines: lines)
+        return succeed(MergedJSONObject(first: result, second: findings), lines: lines)
     }
 }

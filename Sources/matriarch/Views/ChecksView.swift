@@ -4,7 +4,7 @@ import Supervision
 /// followed by its remedy.
 struct ChecksView {
     let checks: [MemberCheck]
-    let screen: Screen
+    let screen: TerminalFormatter
 
     var lines: [String] {
         let rows = checks.map { check in
@@ -16,9 +16,9 @@ struct ChecksView {
         let table = TextTable.lines([["NODE", "GROUP", "CHECK", "RESULT", "AGE", "OUTPUT"]] + rows)
         return [table[0]]
             + zip(table.dropFirst(), checks).flatMap { row, check in
-                screen.hang(check.text, behind: row)
-                    + (check.remedy.map { screen.hang($0, behind: "  → ") } ?? [])
-            } + [""] + screen.hang(Self.legend, behind: "")
+                screen.wrap(check.text, behind: row)
+                    + (check.remedy.map { screen.wrap($0, behind: "  → ") } ?? [])
+            } + [""] + screen.wrap(Self.legend, behind: "")
     }
 
     private static let legend =

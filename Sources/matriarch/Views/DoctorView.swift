@@ -3,19 +3,19 @@ import Supervision
 /// Formats the output of `matriarch doctor`. The most severe findings come first, and the checks that passed
 /// are summarized in one line.
 struct DoctorView {
-    let findings: [Finding]
-    let screen: Screen
+    let findings: [DiagnosticFinding]
+    let screen: TerminalFormatter
 
     var text: String {
         let wrong = findings.filter { $0.severity > .ok }
-        let ordered = Finding.Severity.allCases.reversed().flatMap { severity in
+        let ordered = DiagnosticFinding.Severity.allCases.reversed().flatMap { severity in
             wrong.filter { $0.severity == severity }
         }
         var lines = ordered.flatMap(describe)
         if !lines.isEmpty { lines.append("") }
         let well = findings.filter { $0.severity == .ok }
         let subjects = well.map(\.subject).reduce(into: [String]()) { if !$0.contains($1) { $0.append($1) } }
-        if !subjects.isEmpty { lines += screen.hang(subjects.joined(separator: ", "), behind: "OK: ") }
+        if !subjects.isEmpty { lines += screen.wrap(subjects.joined(separator: ", "), behind: "OK: ") }
         lines.append(screen.paint(verdict, problemCount == 0 ? .good : .bad))
         return lines.joined(separator: "\n") + "\n"
     }
@@ -35,11 +35,11 @@ struct DoctorView {
             : problems + ". The other warnings describe a setup that may be intentional"
     }
 
-    private var problemCount: Int { findings.count(where: \.needsHands) }
+    private var problemCount: Int { findings.count(where: \.needsOperator) }
 
-    private func describe(_ finding: Finding) -> [String] {
+    private func describe(_ finding: DiagnosticFinding) -> [String] {
         let text = "\(finding.node), \(finding.subject): \(finding.text)"
-        return screen.hang(text, behind: screen.label(finding.severity))
-            + (finding.remedy.map { screen.hang($0, behind: ProblemsView.indent + "→ ") } ?? [])
+        return screen.wrap(text, behind: screen.label(finding.severity))
+            + (finding.remedy.map { screen.wrap($0, behind: ProblemsView.indent + "→ ") } ?? [])
     }
 }

@@ -4,20 +4,20 @@ import Supervision
 /// Formats the entries of `matriarch events`, which are single events and summaries of failovers and
 /// switchovers.
 struct EventsView {
-    let screen: Screen
+    let screen: TerminalFormatter
 
     func lines(_ entry: HistoryEntry) -> [String] {
         switch entry {
         case .event(let event):
             let text = "\(event.kind): \(event.text)" + phases(event, opening: " [", closing: "]")
-            return screen.hang(paint(text, event.level), behind: heading(event))
+            return screen.wrap(paint(text, event.level), behind: heading(event))
         case .story(let story):
-            let first = screen.hang(screen.paint(story.text, .strong), behind: heading(story.opening))
+            let first = screen.wrap(screen.paint(story.text, .strong), behind: heading(story.opening))
             guard !story.opening.phases.isEmpty else { return first }
             let indent = String(repeating: " ", count: heading(story.opening).count)
-            let total = story.downtime ?? "\(Story.length(story.milliseconds)) in total"
+            let total = story.downtime ?? "\(TakeoverSummary.length(story.milliseconds)) in total"
             return first
-                + screen.hang(total + phases(story.opening, opening: ": ", closing: ""), behind: indent)
+                + screen.wrap(total + phases(story.opening, opening: ": ", closing: ""), behind: indent)
         }
     }
 
@@ -27,7 +27,7 @@ struct EventsView {
 
     private func phases(_ event: LoggedEvent, opening: String, closing: String) -> String {
         if event.phases.isEmpty { return "" }
-        let phases = event.phases.map { "\($0.label) \(Story.length($0.milliseconds))" }
+        let phases = event.phases.map { "\($0.label) \(TakeoverSummary.length($0.milliseconds))" }
         return opening + phases.joined(separator: ", ") + closing
     }
 

@@ -2,8 +2,8 @@ import Supervision
 
 /// Formats the human-readable output of `matriarch explain`.
 struct ExplainView {
-    let told: Explanation
-    let screen: Screen
+    let told: ClusterExplanation
+    let screen: TerminalFormatter
     /// Whether the user named a single member. Only that member is then shown, in full detail.
     var isAboutOne = false
 
@@ -30,25 +30,25 @@ struct ExplainView {
     }
 
     private var primary: [String] {
-        var lines = screen.hang(screen.paint(told.summary, told.writable ? .good : .bad), behind: "")
-        for reason in told.reasons { lines += screen.hang(reason, behind: "  ") }
+        var lines = screen.wrap(screen.paint(told.summary, told.writable ? .good : .bad), behind: "")
+        for reason in told.reasons { lines += screen.wrap(reason, behind: "  ") }
         for blockage in told.blockages {
-            lines += screen.hang(blockage.reason, behind: "  why:        ")
-            if let remedy = blockage.remedy { lines += screen.hang(remedy, behind: "  what to do: ") }
+            lines += screen.wrap(blockage.reason, behind: "  why:        ")
+            if let remedy = blockage.remedy { lines += screen.wrap(remedy, behind: "  what to do: ") }
         }
         return lines
     }
 
-    private func verdict(_ member: Explanation.Candidate) -> String {
+    private func verdict(_ member: ClusterExplanation.PromotionEligibility) -> String {
         if member.name == told.primary { return screen.paint("primary", .good) }
         return member.canLead ? screen.paint("yes", .good) : screen.paint("no", .warning)
     }
 
-    private func reasons(_ member: Explanation.Candidate) -> [String] {
+    private func reasons(_ member: ClusterExplanation.PromotionEligibility) -> [String] {
         member.name == told.primary ? [] : member.reasons
     }
 
-    private func details(_ member: Explanation.Candidate) -> [String] {
+    private func details(_ member: ClusterExplanation.PromotionEligibility) -> [String] {
         var lines = reasons(member)
         if let waitsFor = member.waitsFor { lines.append("status from its agent: \(waitsFor)") }
         if let rule = member.rule {
@@ -65,15 +65,15 @@ struct ExplainView {
     /// starts on a new line in the last column.
     private func rows(_ rows: [(name: String, verdict: String, sentences: [String])]) -> [String] {
         let names = rows.map(\.name.count).max() ?? 0
-        let verdicts = rows.map { Screen.length(of: $0.verdict) }.max() ?? 0
+        let verdicts = rows.map { TerminalFormatter.length(of: $0.verdict) }.max() ?? 0
         return rows.flatMap { row -> [String] in
             let heading =
                 "  " + TextTable.padded(row.name, to: names)
                 + (verdicts == 0 ? "" : "  " + TextTable.padded(row.verdict, to: verdicts))
-            let blank = String(repeating: " ", count: Screen.length(of: heading))
+            let blank = String(repeating: " ", count: TerminalFormatter.length(of: heading))
             if row.sentences.isEmpty { return [heading] }
             return row.sentences.enumerated().flatMap { place, sentence in
-                screen.hang(sentence, behind: (place == 0 ? heading : blank) + "  ")
+                screen.wrap(sentence, behind: (place == 0 ? heading : blank) + "  ")
             }
         }
     }

@@ -4,7 +4,7 @@ import Supervision
 /// Formats the human-readable output of `matriarch status NODE`. It shows everything that the status contains
 /// about one member, with one property on each line.
 struct MemberView {
-    let member: StatusReport.Line
+    let member: StatusReport.MemberStatus
     let status: StatusView
 
     var lines: [String] {

@@ -4,7 +4,7 @@ import Supervision
 /// remedy.
 struct ProblemsView {
     let problems: [Problem]
-    let screen: Screen
+    let screen: TerminalFormatter
 
     static let indent = String(repeating: " ", count: 9)
 
@@ -12,15 +12,15 @@ struct ProblemsView {
         problems.flatMap { problem in
             let name = "\(problem.kind), for \(StatusView.age(problem.ageMilliseconds)): "
             let text = (problem.severity == .alarm ? name : "") + problem.cause
-            return screen.hang(text, behind: screen.label(problem.severity))
-                + problem.consequences.flatMap { screen.hang($0.cause, behind: Self.indent + "also: ") }
-                + screen.hang(problem.remedy, behind: Self.indent + "→ ")
+            return screen.wrap(text, behind: screen.label(problem.severity))
+                + problem.consequences.flatMap { screen.wrap($0.cause, behind: Self.indent + "also: ") }
+                + screen.wrap(problem.remedy, behind: Self.indent + "→ ")
         }
     }
 }
 
-extension Screen {
-    func label(_ severity: Finding.Severity) -> String {
+extension TerminalFormatter {
+    func label(_ severity: DiagnosticFinding.Severity) -> String {
         let colour: Colour =
             switch severity {
             case .alarm: .bad

@@ -6,19 +6,19 @@ import Platform
 struct SessionList: Encodable, Equatable {
     /// How a client reached Postgres: through a proxy, directly over TCP, or through Postgres' own Unix
     /// socket.
-    enum Way: String, Encodable {
+    enum ConnectionRoute: String, Encodable {
         case proxy, direct, socket, unknown
     }
 
     /// One session, as a row of the output.
-    struct Line: Encodable, Equatable {
+    struct SessionRow: Encodable, Equatable {
         let pid: Int32
         let user: String
         let database: String
         let application: String
         let state: String
         let tls: Bool
-        var way = Way.unknown
+        var way = ConnectionRoute.unknown
         /// The client's real IP address. It is nil if the client uses a Unix socket, or if the address is
         /// unknown.
         var address: String?
@@ -35,14 +35,14 @@ struct SessionList: Encodable, Equatable {
     }
 
     let primary: String
-    let sessions: [Line]
+    let sessions: [SessionRow]
     /// The members whose proxies did not list their clients. Each member's name is mapped to the reason.
     let unanswered: [String: String]
 
     /// Joins the pages that the agents have sent. A session is included only if Postgres listed it both
     /// before and after the proxies were queried. Any other session may be missing from the proxies' lists,
     /// and would wrongly appear as a direct connection.
-    init(_ pages: [SessionPage]) {
+    init(_ pages: [SessionListPage]) {
         let earlier = pages.filter { !$0.isSecondLook }
         let before = Set(earlier.flatMap(\.backends).map(\.pid))
         let clients = Dictionary(earlier.flatMap(\.clients).map { ($0.seenAs, $0) }) { first, _ in first }
@@ -55,9 +55,9 @@ struct SessionList: Encodable, Equatable {
     }
 
     private static func line(
-        _ backend: SessionPage.Backend, _ client: SessionPage.Client?, silentHosts: [String]
-    ) -> Line {
-        var line = Line(
+        _ backend: SessionListPage.Backend, _ client: SessionListPage.ProxyClientEntry?, silentHosts: [String]
+    ) -> SessionRow {
+        var line = SessionRow(
             pid: backend.pid, user: backend.user, database: backend.database,
             application: backend.application, state: backend.state, tls: backend.usesTLS,
             seenAs: backend.seenAs)

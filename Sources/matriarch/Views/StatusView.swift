@@ -6,42 +6,42 @@ import Supervision
 /// table with one line for each member.
 struct StatusView {
     let report: StatusReport
-    let screen: Screen
+    let screen: TerminalFormatter
     /// Whether `--wide` was given. The table then also has the `wideColumns`, and keeps all columns even on a
     /// narrow screen.
     var isWide = false
 
-    /// One column of the table of members. If the screen is too narrow, the columns with the lowest `worth`
+    /// One column of the table of members. If the screen is too narrow, the columns with the lowest `displayPriority`
     /// are dropped first.
     private struct Column: Sendable {
         let title: String
-        let worth: Int
-        let cell: @Sendable (StatusReport.Line, StatusView) -> String
+        let displayPriority: Int
+        let cell: @Sendable (StatusReport.MemberStatus, StatusView) -> String
     }
 
     private static let columns = [
-        Column(title: "ID", worth: 10) { line, _ in line.name },
-        Column(title: "STATE", worth: 9) { line, view in view.state(line) },
-        Column(title: "ROLE", worth: 8) { line, view in view.role(line) },
-        Column(title: "REGION", worth: 5) { line, _ in line.region },
-        Column(title: "CHECKS", worth: 4) { line, _ in
+        Column(title: "ID", displayPriority: 10) { line, _ in line.name },
+        Column(title: "STATE", displayPriority: 9) { line, view in view.state(line) },
+        Column(title: "ROLE", displayPriority: 8) { line, view in view.role(line) },
+        Column(title: "REGION", displayPriority: 5) { line, _ in line.region },
+        Column(title: "CHECKS", displayPriority: 4) { line, _ in
             "\(line.checks.total) total, \(line.checks.passing) passing"
         },
-        Column(title: "LAG", worth: 7) { line, view in view.lag(line) },
-        Column(title: "TIMELINE", worth: 3) { line, _ in line.timeline.map(String.init) ?? "-" },
-        Column(title: "VERSION", worth: 2) { line, _ in line.version ?? "-" },
-        Column(title: "CREATED", worth: 1) { line, view in
+        Column(title: "LAG", displayPriority: 7) { line, view in view.lag(line) },
+        Column(title: "TIMELINE", displayPriority: 3) { line, _ in line.timeline.map(String.init) ?? "-" },
+        Column(title: "VERSION", displayPriority: 2) { line, _ in line.version ?? "-" },
+        Column(title: "CREATED", displayPriority: 1) { line, view in
             // On a terminal, the column shows only the date, to save space. Output to a pipe or file has the
             // full timestamp.
             line.created.map { view.screen.width == nil ? $0 : String($0.prefix(10)) } ?? "-"
         },
-        Column(title: "UPDATED", worth: 6) { line, view in view.updated(line) },
+        Column(title: "UPDATED", displayPriority: 6) { line, view in view.updated(line) },
     ]
 
     private static let wideColumns = [
-        Column(title: "ADDRESS", worth: 0) { line, _ in line.address },
-        Column(title: "LSN", worth: 0) { line, _ in line.lsn.map { "\($0)" } ?? "-" },
-        Column(title: "SYNC", worth: 0) { line, view in view.syncState(line) },
+        Column(title: "ADDRESS", displayPriority: 0) { line, _ in line.address },
+        Column(title: "LSN", displayPriority: 0) { line, _ in line.lsn.map { "\($0)" } ?? "-" },
+        Column(title: "SYNC", displayPriority: 0) { line, view in view.syncState(line) },
     ]
 
     var lines: [String] {
@@ -58,20 +58,20 @@ struct StatusView {
         var second = "Primary \(primary) (\(writable)), term \(report.term)"
         if let timeline = report.timeline { second += ", timeline \(timeline)" }
         if let left = report.leaseLeftMilliseconds { second += ", lease left \(StatusView.seconds(left))" }
-        lines += screen.hang(report.sourceSummary.map { "Standby cluster: " + $0 } ?? second, behind: "")
-        lines += screen.hang(synchronous + (report.paused ? ", " + paused : ""), behind: "")
+        lines += screen.wrap(report.sourceSummary.map { "Standby cluster: " + $0 } ?? second, behind: "")
+        lines += screen.wrap(synchronous + (report.paused ? ", " + paused : ""), behind: "")
         if report.leader == nil, report.document != nil {
             let warning =
                 "\(report.node) has no contact with a Raft leader: the other members are shown in "
                 + "their last known state"
-            lines += screen.hang(screen.paint(warning, .bad), behind: "")
+            lines += screen.wrap(screen.paint(warning, .bad), behind: "")
         }
         if let target = report.switchoverTo { lines.append("Switchover to \(target) under way") }
         for command in report.scheduled ?? [] {
-            lines += screen.hang("\(command.text) at \(command.date)", behind: "Scheduled: ")
+            lines += screen.wrap("\(command.text) at \(command.date)", behind: "Scheduled: ")
         }
         if let reason = report.reason, report.problemList.isEmpty {
-            lines += screen.hang("\(report.node) is waiting (rule \(report.rule)): \(reason)", behind: "")
+            lines += screen.wrap("\(report.node) is waiting (rule \(report.rule)): \(reason)", behind: "")
         }
         return lines + upgrade + backups
     }
@@ -94,13 +94,13 @@ struct StatusView {
         guard let upgrade = report.upgrade else { return [] }
         let isMoving = upgrade.phase.isUndecided || upgrade.phase.holdsClients
         return (isMoving ? [upgrade.summary] : upgrade.warnings).flatMap {
-            screen.hang($0, behind: "Upgrade: ")
+            screen.wrap($0, behind: "Upgrade: ")
         }
     }
 
     private var backups: [String] {
-        (report.backupSummary.map { screen.hang("Backups \($0)", behind: "") } ?? [])
-            + (report.archiveSummary.map { screen.hang("Archive: \($0)", behind: "") } ?? [])
+        (report.backupSummary.map { screen.wrap("Backups \($0)", behind: "") } ?? [])
+            + (report.archiveSummary.map { screen.wrap("Archive: \($0)", behind: "") } ?? [])
     }
 
     // MARK: the members
@@ -111,10 +111,10 @@ struct StatusView {
         var columns = StatusView.columns + (isWide ? StatusView.wideColumns : [])
         var table = lines(columns, rows)
         while !isWide, let width = screen.width, columns.count > 3,
-            table.contains(where: { Screen.length(of: $0) > width })
+            table.contains(where: { TerminalFormatter.length(of: $0) > width })
         {
-            let least = columns.map(\.worth).min()
-            columns.removeAll { $0.worth == least }
+            let least = columns.map(\.displayPriority).min()
+            columns.removeAll { $0.displayPriority == least }
             table = lines(columns, rows)
         }
         var lines = [table[0]]
@@ -129,7 +129,7 @@ struct StatusView {
         return (isWide ? lines : lines.map(screen.cut)) + rows.compactMap(cascade)
     }
 
-    private func lines(_ columns: [Column], _ members: [StatusReport.Line]) -> [String] {
+    private func lines(_ columns: [Column], _ members: [StatusReport.MemberStatus]) -> [String] {
         TextTable.lines([columns.map(\.title)] + members.map { line in columns.map { $0.cell(line, self) } })
     }
 
@@ -140,7 +140,7 @@ struct StatusView {
         return [report.primaryRegion ?? ""] + others
     }
 
-    private func cascade(_ member: StatusReport.Line) -> String? {
+    private func cascade(_ member: StatusReport.MemberStatus) -> String? {
         guard member.role == .replica, member.serving, let upstream = member.upstream,
             upstream != report.primary ?? upstream, isWide || member.taggedSource != nil
         else { return nil }
@@ -149,29 +149,29 @@ struct StatusView {
 
     /// Returns `quorum` for a synchronous standby and `async` for any other standby, like the column
     /// `sync_state` of `pg_stat_replication`. Returns `-` for a member that is not a standby.
-    func syncState(_ member: StatusReport.Line) -> String {
+    func syncState(_ member: StatusReport.MemberStatus) -> String {
         if report.synchronous.need > 0, report.synchronous.standbys.contains(member.name) { return "quorum" }
         return member.role == .replica ? "async" : "-"
     }
 
-    func state(_ member: StatusReport.Line) -> String {
+    func state(_ member: StatusReport.MemberStatus) -> String {
         let worst = report.problems(about: member.name).map(\.severity).max()
-        let colour: Screen.Colour = worst == .alarm ? .bad : worst == .warning ? .warning : .good
+        let colour: TerminalFormatter.Colour = worst == .alarm ? .bad : worst == .warning ? .warning : .good
         return screen.paint(member.state.rawValue, colour)
     }
 
-    func role(_ member: StatusReport.Line) -> String {
+    func role(_ member: StatusReport.MemberStatus) -> String {
         member.role == .primary ? screen.paint("primary", .strong) : member.role.rawValue
     }
 
-    func lag(_ member: StatusReport.Line) -> String {
+    func lag(_ member: StatusReport.MemberStatus) -> String {
         guard let bytes = member.lagBytes else { return "-" }
         if bytes == 0 { return "0" }
         guard let seconds = member.lagSeconds, seconds >= 1 else { return bytes.byteSize }
         return bytes.byteSize + ", " + StatusView.age(Int64(seconds * 1000))
     }
 
-    func updated(_ member: StatusReport.Line) -> String {
+    func updated(_ member: StatusReport.MemberStatus) -> String {
         guard let age = member.ageMilliseconds else { return "never" }
         if !member.reachable { return "last seen \(StatusView.age(age)) ago" }
         return screen.width == nil ? member.updated ?? "-" : "\(StatusView.age(age)) ago"

@@ -6,7 +6,7 @@ enum TextTable {
     static func lines(_ rows: [[String]]) -> [String] {
         let rows = rows.map { $0.map { StandardOutput.visible($0) } }
         let widths = (rows.first ?? []).indices.map { column in
-            rows.map { Screen.length(of: $0[column]) }.max() ?? 0
+            rows.map { TerminalFormatter.length(of: $0[column]) }.max() ?? 0
         }
         return rows.map { row in
             let last = row.count - 1
@@ -18,6 +18,6 @@ enum TextTable {
     }
 
     static func padded(_ text: String, to width: Int) -> String {
-        text + String(repeating: " ", count: max(0, width - Screen.length(of: text)))
+        text + String(repeating: " ", count: max(0, width - TerminalFormatter.length(of: text)))
     }
 }

@@ -8,12 +8,12 @@ import Supervision
 final class BackupHandler: PeerService {
     /// A request to the primary's agent. `read` makes it reread the repositories' catalogs, and `timelines`
     /// makes it check only which timelines they hold. `backup` requests a backup, or polls for its progress.
-    enum Question: PeerText {
+    enum BackupPeerQuestion: PeerText {
         case read, timelines
-        case backup(BackupKeeper.Ticket)
+        case backup(BackupScheduler.BackupRequest)
 
         init?(_ text: String) {
-            let backup = JSON.read(BackupKeeper.Ticket.self, from: text.utf8).map(Self.backup)
+            let backup = JSON.read(BackupScheduler.BackupRequest.self, from: text.utf8).map(Self.backup)
             guard let known = backup ?? ["read": .read, "timelines": .timelines][text] else { return nil }
             self = known
         }
@@ -35,14 +35,14 @@ final class BackupHandler: PeerService {
     private static let timeout = Duration.seconds(60)
     private static let answerTimeout = Duration.seconds(2)
 
-    private let keepers: [BackupKeeper]
+    private let keepers: [BackupScheduler]
     /// The `backup list` calls that wait for the next read of the repositories. One read answers all calls
     /// that arrived before it began.
     private var listeners: [ControlCall] = []
     private var listing: BackgroundJob?
 
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions, clock: ClockWatch) {
-        keepers = RepositoryRank.allCases.map { BackupKeeper($0, node: node, loop: loop, clock: clock) }
+    init(node: any NodeView, loop: EventLoop, peers: PeerRequestDispatcher, clock: ClockWatch) {
+        keepers = RepositoryOrdinal.allCases.map { BackupScheduler($0, node: node, loop: loop, clock: clock) }
         (keepers[0].other, keepers[1].other) = (keepers[1], keepers[0])
         super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.backup) { [keepers] question, reply in
@@ -63,7 +63,7 @@ final class BackupHandler: PeerService {
         }
     }
 
-    func take(_ call: ControlCall) {
+    func handle(_ call: ControlCall) {
         guard node.document != nil else { return call.fail(.tryAgain, "this node is in no cluster yet") }
         if call.command == .backupList {
             listeners.append(call)
@@ -91,7 +91,7 @@ final class BackupHandler: PeerService {
         }
     }
 
-    /// Lets each repository's `BackupKeeper` react to changes in the node's state. The agent calls this after
+    /// Lets each repository's `BackupScheduler` react to changes in the node's state. The agent calls this after
     /// every event that the node handles, so it must be cheap.
     func follow() { for keeper in keepers { keeper.follow() } }
 
@@ -130,10 +130,10 @@ final class BackupHandler: PeerService {
     /// backup ends. After a change of primary, the same request goes to the new primary, which queues it
     /// again.
     private func create(
-        _ kind: BackupCatalog.Kind, in rank: RepositoryRank, for call: ControlCall,
+        _ kind: BackupCatalog.Kind, in rank: RepositoryOrdinal, for call: ControlCall,
         _ ended: @escaping (BackupProgress) -> Void
     ) {
-        var ticket = BackupKeeper.Ticket(id: SecureRandom.password(), kind: kind, rank: rank)
+        var ticket = BackupScheduler.BackupRequest(id: SecureRandom.password(), kind: kind, rank: rank)
         var deadline = Deadline.after(Self.timeout)
         peers.poll(PeerRequests.backup, within: Self.answerTimeout) { [node] in
             (node.openPrimary, .backup(ticket))
@@ -167,7 +167,7 @@ final class BackupHandler: PeerService {
             for call in calls { call.fail(.refused, Self.notConfigured) }
             return
         }
-        let cluster = BackupCatalog.Cluster(document, archived: status.archive?.upTo)
+        let cluster = BackupCatalog.ClusterHistoryContext(document, archived: status.archive?.upTo)
         let policies = document.repositories.compactMap { document.backups($0)?.policy }
         let instance = node.configuration.postgresInstance
         let job = BackgroundJob("backup-list", on: loop)
@@ -192,8 +192,9 @@ final class BackupHandler: PeerService {
     ) {
         let reports = zip(results, status.repositories.map(\.backup)).map { result, backup in
             var catalog = (try? result.get()) ?? BackupCatalog()
-            catalog.take(backup.verification)
-            var report = CatalogReport(catalog, backup, archive: status.archive, at: WallClock.now().seconds)
+            catalog.handleRestoreTestResult(backup.verification)
+            var report = BackupListReport(
+                catalog, backup, archive: status.archive, at: WallClock.now().seconds)
             let (found, known) = (catalog.record, backup.record)
             if case .failure(let error) = result {
                 (report.unreadable, report.next) = ("\(error)", nil)
@@ -209,7 +210,7 @@ final class BackupHandler: PeerService {
             if failures.count == reports.count {
                 call.fail(.refused, failures.joined(separator: "; "))
             } else {
-                call.reply(CatalogReports(reports[0], second: reports.dropFirst().first))
+                call.reply(BackupListReports(reports[0], second: reports.dropFirst().first))
             }
         }
     }

@@ -12,11 +12,11 @@ final class RepositoryHandler {
     private static let commitTimeout = Duration.seconds(15)
 
     /// The state of one `backup configure` command while it is being tested and committed.
-    private struct Change {
+    private struct RepositoryConfigurationChange {
         let call: ControlCall
         let present: BackupPolicy?
         let wanted: BackupPolicy?
-        var rank = RepositoryRank.first
+        var rank = RepositoryOrdinal.first
         /// The backup settings of the repository that this command does not change; nil if there is no other
         /// repository.
         var other: BackupPolicy?
@@ -30,7 +30,7 @@ final class RepositoryHandler {
         }
         func end(_ line: String) {
             let (first, second) = rank == .first ? (wanted, wanted == nil ? nil : other) : (other, wanted)
-            var answer = RepositoryAnswer(first, second: second, lines: lines + [line])
+            var answer = BackupConfigureReply(first, second: second, lines: lines + [line])
             answer.changed = wanted != present
             call.reply(answer)
         }
@@ -40,23 +40,28 @@ final class RepositoryHandler {
     private let loop: EventLoop
     private let trials: RepositoryTrials
 
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+    init(node: any NodeView, loop: EventLoop, peers: PeerRequestDispatcher) {
         (self.node, self.loop) = (node, loop)
         trials = RepositoryTrials(node: node, loop: loop, peers: peers)
     }
 
-    func take(_ call: ControlCall) {
+    func handle(_ call: ControlCall) {
         guard let document = node.document else {
             return call.fail(.tryAgain, "this node is in no cluster yet")
         }
-        if let payload = call.arguments[.secondRepository] { return takeSecond(call, payload, document) }
+        if let payload = call.arguments[.secondRepository] {
+            return handleSecondRepository(call, payload, document)
+        }
         let (present, second) = (document.backup, document.backups(.second)?.policy)
-        if call.arguments[.off] != nil { return turnOff(Change(call: call, present: present, wanted: nil)) }
+        if call.arguments[.off] != nil {
+            return turnOff(RepositoryConfigurationChange(call: call, present: present, wanted: nil))
+        }
         guard let payload = call.arguments[.repository] else {
             let hint = "Backups are off at present. To turn them on, run this command with --repository PLACE"
-            return call.reply(RepositoryAnswer(present, second: second, lines: present == nil ? [hint] : []))
+            return call.reply(
+                BackupConfigureReply(present, second: second, lines: present == nil ? [hint] : []))
         }
-        guard let asked = JSON.read(RepositoryRequest.self, from: payload.utf8) else {
+        guard let asked = JSON.read(BackupConfigureRequest.self, from: payload.utf8) else {
             return call.fail(
                 .usage,
                 "the agent does not understand the request. Check that matriarch and "
@@ -66,8 +71,9 @@ final class RepositoryHandler {
         do { wanted = try asked.applied(to: present, cluster: document.clusterName) } catch {
             return call.fail(.usage, error.description)
         }
-        let change = Change(call: call, present: present, wanted: wanted, other: second)
-        guard asked.repository.isEmpty else { return look(change, RepositoryTrial(wanted)) }
+        let change = RepositoryConfigurationChange(
+            call: call, present: present, wanted: wanted, other: second)
+        guard asked.repository.isEmpty else { return look(change, RepositoryAccessTest(wanted)) }
         if change.has(.dryRun) { return change.end("The backup schedule would be changed") }
         commit(change) { change.end("The backup schedule was changed") }
     }
@@ -75,7 +81,7 @@ final class RepositoryHandler {
     /// Handles `--second-repository`, which adds, changes or removes the second repository.
     ///
     /// - Parameter payload: the word `off`, or a `RepositoryChange` as JSON.
-    private func takeSecond(_ call: ControlCall, _ payload: String, _ document: ClusterDocument) {
+    private func handleSecondRepository(_ call: ControlCall, _ payload: String, _ document: ClusterDocument) {
         let present = document.backups(.second)?.policy
         guard let asked = JSON.read(RepositoryChange.self, from: payload.utf8) else {
             guard payload == "off" else {
@@ -84,7 +90,7 @@ final class RepositoryHandler {
                     "the agent does not understand the request. Check that matriarch and matriarchd have "
                         + "the same version")
             }
-            let change = Change(
+            let change = RepositoryConfigurationChange(
                 call: call, present: present, wanted: nil, rank: .second, other: document.backup)
             guard let location = present?.repository.location else {
                 return change.end("There is no second repository, so nothing was changed")
@@ -103,13 +109,13 @@ final class RepositoryHandler {
         }
         do {
             let wanted = try asked.appliedAsSecond(in: document)
-            let change = Change(
+            let change = RepositoryConfigurationChange(
                 call: call, present: present, wanted: wanted, rank: .second, other: document.backup)
-            look(change, RepositoryTrial(wanted, as: .second))
+            look(change, RepositoryAccessTest(wanted, as: .second))
         } catch { call.fail(.usage, error.description) }
     }
 
-    private func turnOff(_ change: Change) {
+    private func turnOff(_ change: RepositoryConfigurationChange) {
         guard let location = change.present?.repository.location else {
             return change.end("Backups are off already")
         }
@@ -122,7 +128,7 @@ final class RepositoryHandler {
 
     // MARK: Testing the repository
 
-    private func look(_ change: Change, _ trial: RepositoryTrial) {
+    private func look(_ change: RepositoryConfigurationChange, _ trial: RepositoryAccessTest) {
         guard let primary = node.openPrimary else {
             return change.call.fail(
                 .tryAgain, "the repository can't be tested, because no primary accepts writes")
@@ -167,7 +173,8 @@ final class RepositoryHandler {
     }
 
     private func write(
-        _ change: Change, _ trial: RepositoryTrial, at primary: MemberID, _ members: [MemberID]
+        _ change: RepositoryConfigurationChange, _ trial: RepositoryAccessTest, at primary: MemberID,
+        _ members: [MemberID]
     ) {
         trials.run(.open, of: trial, on: [primary]) { [self] opened in
             var trial = trial
@@ -188,14 +195,17 @@ final class RepositoryHandler {
         }
     }
 
-    private func keep(_ change: Change, _ trial: RepositoryTrial, at primary: MemberID) {
+    private func keep(
+        _ change: RepositoryConfigurationChange, _ trial: RepositoryAccessTest, at primary: MemberID
+    ) {
         trials.run(.keep, of: trial, on: [primary]) { [self] kept in
             if let refusal = kept.refusal { return refuse(change, refusal) }
             commit(change) { self.confirm(change, trial) }
         }
     }
 
-    private func refuse(_ change: Change, _ refusal: (code: ExitCode, reason: String)) {
+    private func refuse(_ change: RepositoryConfigurationChange, _ refusal: (code: ExitCode, reason: String))
+    {
         let location = change.wanted?.repository.location ?? ""
         change.call.fail(refusal.code, "\(location) can't be used, so nothing was changed: \(refusal.reason)")
     }
@@ -204,7 +214,9 @@ final class RepositoryHandler {
 
     /// Submits the change repeatedly until this node sees the new backup settings committed. One submission
     /// is not enough, because a change of Raft leader can discard an uncommitted change.
-    private func commit(_ change: Change, until end: Deadline? = nil, _ done: @escaping () -> Void) {
+    private func commit(
+        _ change: RepositoryConfigurationChange, until end: Deadline? = nil, _ done: @escaping () -> Void
+    ) {
         let end = end ?? Deadline.after(Self.commitTimeout)
         let committed = node.document?.backups(change.rank)?.policy
         if committed == change.wanted { return done() }
@@ -226,7 +238,7 @@ final class RepositoryHandler {
         }
     }
 
-    private func confirm(_ change: Change, _ trial: RepositoryTrial) {
+    private func confirm(_ change: RepositoryConfigurationChange, _ trial: RepositoryAccessTest) {
         var change = change
         let repository = trial.policy.repository
         if repository.isEncrypted, change.present?.repository.isEncrypted != true {

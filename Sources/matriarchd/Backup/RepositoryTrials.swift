@@ -3,14 +3,14 @@ import Consensus
 import Control
 import Platform
 
-/// Runs the steps of a test of a backup repository (`RepositoryTrial`) on this member and on other members.
+/// Runs the steps of a test of a backup repository (`RepositoryAccessTest`) on this member and on other members.
 final class RepositoryTrials {
     /// The members' results for one step of the test.
     struct Results {
         /// Each member's result, sorted by member name. `outcome` is nil if the member did not answer.
-        let outcomes: [(member: String, outcome: RepositoryTrial.Outcome?)]
+        let outcomes: [(member: String, outcome: RepositoryAccessTest.Outcome?)]
 
-        func members(_ fits: (RepositoryTrial.Outcome) -> Bool) -> [String] {
+        func members(_ fits: (RepositoryAccessTest.Outcome) -> Bool) -> [String] {
             outcomes.filter { $0.outcome.map(fits) == true }.map(\.member)
         }
 
@@ -28,11 +28,11 @@ final class RepositoryTrials {
         }
     }
 
-    private let peers: PeerQuestions
+    private let peers: PeerRequestDispatcher
 
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+    init(node: any NodeView, loop: EventLoop, peers: PeerRequestDispatcher) {
         self.peers = peers
-        let limit = BackgroundJob.Limit(8)
+        let limit = BackgroundJob.ConcurrencyLimit(8)
         peers.serve(PeerRequests.repository) { trial, reply in
             let instance = node.configuration.postgresInstance
             BackgroundJob("repository test", on: loop).run(within: trial.step.limit, limit: limit) {
@@ -44,7 +44,7 @@ final class RepositoryTrials {
     }
 
     func run(
-        _ step: RepositoryTrial.Step, of trial: RepositoryTrial, on members: [MemberID],
+        _ step: RepositoryAccessTest.Step, of trial: RepositoryAccessTest, on members: [MemberID],
         _ done: @escaping (Results) -> Void
     ) {
         var trial = trial

@@ -16,20 +16,20 @@ final class RestoreHandler: PeerService {
 
     /// The primary's reply: the current WAL position as a restore target, or the reason why it can't provide
     /// one.
-    struct Answer: Codable {
-        var mark: RestoreMark?
+    struct RestorePointReply: Codable {
+        var mark: CurrentRestorePoint?
         var refusal: String?
     }
 
-    private let limit = BackgroundJob.Limit(mostAtOnce)
+    private let limit = BackgroundJob.ConcurrencyLimit(mostAtOnce)
 
-    override init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+    override init(node: any NodeView, loop: EventLoop, peers: PeerRequestDispatcher) {
         super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.restore) { [unowned self] _, reply in mark(reply) }
     }
 
-    func take(_ call: ControlCall) {
-        guard let rank = rank(for: call, otherwise: node.document?.soundestRepository ?? .first) else {
+    func handle(_ call: ControlCall) {
+        guard let rank = rank(for: call, otherwise: node.document?.bestRepositoryForRestore ?? .first) else {
             return
         }
         prepare(rank) { [node] source in
@@ -44,9 +44,9 @@ final class RestoreHandler: PeerService {
 
     /// Returns the repository that `--from` selects, or `usual` if the flag is absent. If the flag's value
     /// can't be used, fails the call and returns nil.
-    func rank(for call: ControlCall, otherwise usual: RepositoryRank) -> RepositoryRank? {
+    func rank(for call: ControlCall, otherwise usual: RepositoryOrdinal) -> RepositoryOrdinal? {
         guard let word = call.arguments[.from] else { return usual }
-        guard let rank = RepositoryRank(rawValue: word) else {
+        guard let rank = RepositoryOrdinal(rawValue: word) else {
             call.fail(.usage, "--from must be first or second, not '\(word)'")
             return nil
         }
@@ -59,7 +59,7 @@ final class RestoreHandler: PeerService {
     /// needs.
     ///
     /// - Parameter done: receives the result, or nil if that repository is not configured.
-    func prepare(_ rank: RepositoryRank, _ done: @escaping (RestoreSource?) -> Void) {
+    func prepare(_ rank: RepositoryOrdinal, _ done: @escaping (RestoreSource?) -> Void) {
         guard node.document?.backup != nil else { return done(nil) }
         askPrimary { [node] answer in
             guard let document = node.document, let repository = document.backups(rank)?.policy.repository
@@ -72,37 +72,38 @@ final class RestoreHandler: PeerService {
         }
     }
 
-    private func askPrimary(_ done: @escaping (Answer) -> Void) {
+    private func askPrimary(_ done: @escaping (RestorePointReply) -> Void) {
         guard let primary = node.openPrimary else {
-            return done(Answer(refusal: "the cluster has no primary that accepts writes"))
+            return done(RestorePointReply(refusal: "the cluster has no primary that accepts writes"))
         }
         // A quick request first tests whether the primary's agent answers at all. Otherwise a failed primary
         // would cost the long timeout that archiving needs.
         peers.ask(primary, PeerRequests.clock, "", within: .seconds(3)) { [peers] clock in
-            let silence = Answer(refusal: "the agent of the primary, \(primary), does not answer")
+            let silence = RestorePointReply(refusal: "the agent of the primary, \(primary), does not answer")
             if clock == nil { return done(silence) }
-            let limit = RestoreMark.timeout + Self.catchingUp + .seconds(5)
+            let limit = CurrentRestorePoint.timeout + Self.catchingUp + .seconds(5)
             peers.ask(primary, PeerRequests.restore, "", within: limit) { done($0 ?? silence) }
         }
     }
 
-    private func mark(_ done: @escaping (Answer) -> Void) {
+    private func mark(_ done: @escaping (RestorePointReply) -> Void) {
         let (me, instance) = (node.me, node.configuration.postgresInstance)
         guard node.openPrimary == me else {
-            return done(Answer(refusal: "\(me) is not the primary any more"))
+            return done(RestorePointReply(refusal: "\(me) is not the primary any more"))
         }
         if limit.isReached {
             return done(
-                Answer(
+                RestorePointReply(
                     refusal: "the primary \(me) can't archive its newest WAL now, because it is already "
                         + "preparing \(Self.mostAtOnce) other restores"))
         }
-        BackgroundJob("restore", on: loop).run(limit: limit, { try RestoreMark(on: instance) }) { [self] in
+        BackgroundJob("restore", on: loop).run(limit: limit, { try CurrentRestorePoint(on: instance) }) {
+            [self] in
             switch $0 {
-            case .failure(let error): done(Answer(refusal: "\(me): \(error)"))
-            case .success(let mark) where mark.failure != nil: done(Answer(mark: mark))
+            case .failure(let error): done(RestorePointReply(refusal: "\(me): \(error)"))
+            case .success(let mark) where mark.failure != nil: done(RestorePointReply(mark: mark))
             case .success(let mark):
-                awaitFormerWAL(until: .after(Self.catchingUp)) { done(Answer(mark: mark)) }
+                awaitFormerWAL(until: .after(Self.catchingUp)) { done(RestorePointReply(mark: mark)) }
             }
         }
     }

@@ -16,16 +16,16 @@ final class VerifyHandler: PeerService {
     private static let rest = Duration.seconds(60)
 
     /// A random identifier for one request for a restore test. Its prefix says which repository to test.
-    struct Ticket: PeerText {
+    struct RestoreTestTicket: PeerText {
         private static let secondMark = "second "
         let text: String
 
         init(_ text: String) { self.text = text }
-        init(for rank: RepositoryRank) {
+        init(for rank: RepositoryOrdinal) {
             text = (rank == .second ? Self.secondMark : "") + SecureRandom.key()
         }
 
-        var rank: RepositoryRank { text.hasPrefix(Self.secondMark) ? .second : .first }
+        var rank: RepositoryOrdinal { text.hasPrefix(Self.secondMark) ? .second : .first }
     }
 
     private let restorer: RestoreHandler
@@ -37,7 +37,8 @@ final class VerifyHandler: PeerService {
     private var restsUntil = Deadline.zero
 
     init(
-        node: any NodeView, loop: EventLoop, peers: PeerQuestions, restorer: RestoreHandler, clock: ClockWatch
+        node: any NodeView, loop: EventLoop, peers: PeerRequestDispatcher, restorer: RestoreHandler,
+        clock: ClockWatch
     ) {
         self.clock = clock
         self.restorer = restorer
@@ -48,7 +49,7 @@ final class VerifyHandler: PeerService {
         removeLeftovers()
     }
 
-    func take(_ call: ControlCall) {
+    func handle(_ call: ControlCall) {
         guard let document = node.document, document.backup != nil else {
             return call.fail(.refused, RestoreHandler.noBackups)
         }
@@ -73,12 +74,12 @@ final class VerifyHandler: PeerService {
     func follow() {
         if let job, job.isRunning { job.callOffIfOutdated() }
         guard let document = node.document, document.backup != nil, restsUntil.isPast,
-            let rank = RepositoryRank.allCases.first(where: { document.backups($0).map(isDue) == true }),
+            let rank = RepositoryOrdinal.allCases.first(where: { document.backups($0).map(isDue) == true }),
             let policy = document.backups(rank)?.policy, node.openPrimary == node.me
         else { return }
         restsUntil = .never
         let rest = min(Self.rest, .seconds(policy.schedule.verifySeconds))
-        let done = { [self] (news: VerifyNews) in
+        let done = { [self] (news: RestoreTestProgress) in
             restsUntil = Deadline.after(rest)
             guard let refusal = news.refusal else { return }
             Log.warning("the scheduled restore test was not run", [("reason", refusal)])
@@ -93,7 +94,7 @@ final class VerifyHandler: PeerService {
         loop.after(.zero) { [self] in test(rank, on: candidates(), tell: { _ in }, done) }
     }
 
-    private func isDue(_ backups: Backups) -> Bool {
+    private func isDue(_ backups: RepositoryState) -> Bool {
         let due = backups.policy.schedule.verificationDue(after: backups.verification, backups.record)
         guard let due, let now = clock.now else { return false }
         return now >= due
@@ -119,9 +120,9 @@ final class VerifyHandler: PeerService {
     ///
     /// - Parameter done: receives the test's result, or one refusal that combines the reasons of all members.
     private func test(
-        _ rank: RepositoryRank, on members: [MemberID], after refusals: [VerifyNews] = [],
-        tell: @escaping (VerifyNews) -> Void,
-        _ done: @escaping (VerifyNews) -> Void
+        _ rank: RepositoryOrdinal, on members: [MemberID], after refusals: [RestoreTestProgress] = [],
+        tell: @escaping (RestoreTestProgress) -> Void,
+        _ done: @escaping (RestoreTestProgress) -> Void
     ) {
         guard let member = members.first else {
             let reasons = refusals.map { "\($0.member): \($0.refusal ?? "")" }.joined(separator: "; ")
@@ -129,11 +130,11 @@ final class VerifyHandler: PeerService {
                 "no member ran the restore test: "
                 + (reasons.isEmpty ? "no member has the state 'started' in `matriarch status`" : reasons)
             let isLasting = !reasons.isEmpty && refusals.allSatisfy(\.isLasting)
-            return done(VerifyNews(member: node.me.name, refusal: refusal, isLasting: isLasting))
+            return done(RestoreTestProgress(member: node.me.name, refusal: refusal, isLasting: isLasting))
         }
-        let ticket = Ticket(for: rank)
+        let ticket = RestoreTestTicket(for: rank)
         peers.poll(PeerRequests.verify, next: { (member, ticket) }) { [self] answer, silences in
-            var news = answer ?? VerifyNews(member: member.name)
+            var news = answer ?? RestoreTestProgress(member: member.name)
             if news.result != nil {
                 done(news)
                 return nil
@@ -150,17 +151,19 @@ final class VerifyHandler: PeerService {
 
     /// Returns the progress of the ticket's restore test on this member. An unknown ticket starts a test, or
     /// joins the test that is running.
-    private func work(on ticket: String, _ rank: RepositoryRank) -> VerifyNews {
-        if isCleaning { return VerifyNews(member: node.me.name) }
+    private func work(on ticket: String, _ rank: RepositoryOrdinal) -> RestoreTestProgress {
+        if isCleaning { return RestoreTestProgress(member: node.me.name) }
         if let job, job.isRunning || job.tickets.contains(ticket) {
             // A test of the other repository is running, so this request waits for it to finish.
-            guard job.rank == rank else { return VerifyNews(member: node.me.name) }
+            guard job.rank == rank else { return RestoreTestProgress(member: node.me.name) }
             job.tickets.insert(ticket)
             return job.news
         }
         // A member whose clock disagrees with the others refuses the test, because the result's timestamp
         // determines when the next test is due.
-        if case .disputed = clock.verdict { return VerifyNews(member: node.me.name, refusal: clock.trouble) }
+        if case .disputed = clock.verdict {
+            return RestoreTestProgress(member: node.me.name, refusal: clock.trouble)
+        }
         let new = VerifyJob(rank, node: node, loop: loop)
         (new.tickets, job) = ([ticket], new)
         restorer.prepare(rank, new.start)
@@ -168,7 +171,7 @@ final class VerifyHandler: PeerService {
     }
 
     private func removeLeftovers() {
-        let test = Verify(node.configuration.postgresInstance, member: node.me.name)
+        let test = RestoreTestRunner(node.configuration.postgresInstance, member: node.me.name)
         guard test.hasLeftovers else { return }
         isCleaning = true
         BackgroundJob("verify", on: loop).run({ test.removeLeftovers() }) { [self] result in

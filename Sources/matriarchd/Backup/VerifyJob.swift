@@ -9,15 +9,15 @@ final class VerifyJob {
     private let node: any NodeView
     private let loop: EventLoop
     private let job: BackgroundJob
-    private let progress = Published<RestoreProgress?>(nil)
-    let rank: RepositoryRank
+    private let progress = SharedValue<RestoreProgress?>(nil)
+    let rank: RepositoryOrdinal
     private let repository: String?
     private let wasPrimary: Bool
-    private var outcome: VerifyNews?
+    private var outcome: RestoreTestProgress?
     /// The identifiers of the requests that poll for this test's result.
     var tickets: Set<String> = []
 
-    init(_ rank: RepositoryRank, node: any NodeView, loop: EventLoop) {
+    init(_ rank: RepositoryOrdinal, node: any NodeView, loop: EventLoop) {
         self.rank = rank
         (self.node, self.loop, job) = (node, loop, BackgroundJob("verify", on: loop))
         repository = node.document?.backups(rank)?.policy.repository.location
@@ -27,23 +27,23 @@ final class VerifyJob {
     private var me: String { node.me.name }
     var isRunning: Bool { outcome == nil }
 
-    var news: VerifyNews {
-        var news = VerifyNews(member: me)
+    var news: RestoreTestProgress {
+        var news = RestoreTestProgress(member: me)
         news.progress = progress.value
         return outcome ?? news
     }
 
     func start(from source: RestoreSource?) {
         guard let source, let mark = source.mark else {
-            outcome = VerifyNews(member: me, refusal: source?.whyNoMark ?? RestoreHandler.noBackups)
+            outcome = RestoreTestProgress(member: me, refusal: source?.whyNoMark ?? RestoreHandler.noBackups)
             return
         }
-        let test = Verify(
+        let test = RestoreTestRunner(
             node.configuration.postgresInstance, member: me, diskLimit: node.document?.diskReadOnlyAt)
         job.run { [job, progress] in
             test.run(source, to: mark, isWanted: { job.isWanted }, onProgress: { progress.value = $0 })
         } then: { [self] result in
-            record(result.get { VerifyNews(member: me, refusal: "\($0)") }, triesLeft: 30)
+            record(result.get { RestoreTestProgress(member: me, refusal: "\($0)") }, triesLeft: 30)
         }
     }
 
@@ -58,7 +58,7 @@ final class VerifyJob {
 
     /// Submits the test's result to the cluster, with retries. Callers see the test as finished only once the
     /// result has been accepted, or submitting it has finally failed.
-    private func record(_ news: VerifyNews, triesLeft: Int) {
+    private func record(_ news: RestoreTestProgress, triesLeft: Int) {
         guard let result = news.result, let repository else { return outcome = news }
         node.request(.backup(.verified(result, repository: repository))) { [self] answer in
             if answer.verdict == .tryAgain, triesLeft > 0 {

@@ -12,20 +12,22 @@ final class AccessHandler: PeerService {
     private static let trialTimeout = Duration.seconds(12)
     private static let questionTimeout = Duration.seconds(4)
 
-    private typealias Trials = [(member: String, trial: AccessTrial)]
+    private typealias Trials = [(member: String, trial: AccessRulesTestResult)]
 
     /// The limits on concurrent background jobs. Read-only queries have their own limit, because any local
     /// user may request them.
-    private let limits = (questions: BackgroundJob.Limit(8), trials: BackgroundJob.Limit(8))
+    private let limits = (
+        questions: BackgroundJob.ConcurrencyLimit(8), trials: BackgroundJob.ConcurrencyLimit(8)
+    )
 
-    override init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+    override init(node: any NodeView, loop: EventLoop, peers: PeerRequestDispatcher) {
         super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.access) { [unowned self] in test($0, $1) }
     }
 
     private var policy: AccessPolicy? { node.document?.wantedAccess }
 
-    func take(_ call: ControlCall) {
+    func handle(_ call: ControlCall) {
         guard node.document != nil else { return call.fail(.tryAgain, "this node is in no cluster yet") }
         let handlers: [CommandID: (ControlCall) -> Void] = [
             .accessSet: set, .accessShow: show, .accessCheck: check, .accessReset: reset,
@@ -37,7 +39,7 @@ final class AccessHandler: PeerService {
     // MARK: Showing the rules
 
     private func show(_ call: ControlCall) {
-        let showsSecrets = call.asker.mayDoAll
+        let showsSecrets = call.asker.mayRunAllCommands
         let listing: AccessListing
         let peerRole = node.document.flatMap { $0.hasPeerOperator ? $0.credentials.operatorRole : nil }
         do { listing = try AccessListing(policy, peerRole: peerRole, showsSecrets: showsSecrets) } catch {
@@ -56,7 +58,7 @@ final class AccessHandler: PeerService {
             let address = call.arguments[.address]
         else { return call.fail(.usage, "access check needs --user, --database and --address") }
         guard
-            let question = AccessQuestion(
+            let question = AccessCheckRequest(
                 user: user, database: database, address: address, tls: call.arguments[.tls] != nil)
         else { return call.fail(.usage, "--address \(address): must be one IP address, or local") }
         let members = node.document?.membersWithoutData ?? [:]
@@ -87,7 +89,7 @@ final class AccessHandler: PeerService {
     private func reset(_ call: ControlCall) {
         guard call.arguments[.dryRun] != nil else { return call.submit(.secure(.access(nil))) }
         let risk = "the rules would be removed, and every role with a password could log in from anywhere"
-        let line: AnswerLine =
+        let line: CommandOutputLine =
             policy == nil ? .plain("no rules are set, so nothing would be changed") : .warning(risk)
         call.conclude(CommandAnswer(verdict: .accepted, content: [line]))
     }
@@ -140,7 +142,7 @@ final class AccessHandler: PeerService {
         var seen: Set<AccessError> = []
         let warnings = trials.flatMap(\.trial.warnings).filter { seen.insert($0).inserted }
         let lines = warnings.map { "\(proposal.locate($0))" } + untested.map { "not tested on \($0)" }
-        return CommandAnswer(verdict: .accepted, content: lines.map(AnswerLine.warning))
+        return CommandAnswer(verdict: .accepted, content: lines.map(CommandOutputLine.warning))
     }
 
     // MARK: Testing new rules
@@ -152,14 +154,17 @@ final class AccessHandler: PeerService {
         let asked = holders.filter { member in member == me || reachable.contains { $0.name == member.name } }
         peers.askAll(asked, PeerRequests.access, policy, within: Self.trialTimeout + .seconds(1)) { answers in
             if let own = answers[me], own.refusal != nil { return done([(me.name, own)]) }
-            done(holders.map { ($0.name, answers[$0] ?? AccessTrial(obstacle: "its agent does not answer")) })
+            done(
+                holders.map {
+                    ($0.name, answers[$0] ?? AccessRulesTestResult(obstacle: "its agent does not answer"))
+                })
         }
     }
 
-    private func test(_ policy: AccessPolicy, _ done: @escaping (AccessTrial) -> Void) {
+    private func test(_ policy: AccessPolicy, _ done: @escaping (AccessRulesTestResult) -> Void) {
         let configuration = node.configuration
         guard configuration.nodeKind == .data else {
-            return done(AccessTrial(obstacle: "a \(configuration.nodeKind) has no Postgres"))
+            return done(AccessRulesTestResult(obstacle: "a \(configuration.nodeKind) has no Postgres"))
         }
         let isPooled = configuration.proxyPoolerPort != 0 || configuration.pgbouncerSocket != nil
         let instance = configuration.postgresInstance
@@ -167,7 +172,7 @@ final class AccessHandler: PeerService {
         BackgroundJob("access trial", on: loop).run(within: Self.trialTimeout, limit: limits.trials) {
             instance.trial(of: policy, isPooled: isPooled, withoutData: members)
         } then: {
-            done($0.get { AccessTrial(obstacle: "\($0)") })
+            done($0.get { AccessRulesTestResult(obstacle: "\($0)") })
         }
     }
 }

@@ -13,33 +13,34 @@ final class AccountHandler {
     private static let timeout = AccountJobs.longestWait + .seconds(3)
 
     private let node: any NodeView
-    private let peers: PeerQuestions
+    private let peers: PeerRequestDispatcher
     private let jobs: AccountJobs
     private let sessions: RelayedSessions
 
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+    init(node: any NodeView, loop: EventLoop, peers: PeerRequestDispatcher) {
         self.node = node
         self.peers = peers
         jobs = AccountJobs(node: node, loop: loop)
         sessions = RelayedSessions(node: node, loop: loop)
         peers.serve(PeerRequests.accounts) { [unowned self] step, reply in
             switch step {
-            case .relay(let step): sessions.take(step, reply)
-            case .account(let step): jobs.take(step, reply)
-            case .unknown: reply(AccountProgress(.olderAgent))
+            case .relay(let step): sessions.handle(step, reply)
+            case .account(let step): jobs.handle(step, reply)
+            case .unknown: reply(AccountRequestReply(.olderAgent))
             }
         }
     }
 
     /// One forwarded request: a step of a relayed session, or of a command on roles or databases.
-    enum Step: PeerText {
-        case relay(RelayStep)
-        case account(AccountStep)
+    enum AccountRequestStep: PeerText {
+        case relay(SessionRelayRequest)
+        case account(AccountRequestMessage)
         case unknown
 
         init(_ text: String) {
-            let relay = JSON.read(RelayStep.self, from: text.utf8).map(Self.relay)
-            self = relay ?? JSON.read(AccountStep.self, from: text.utf8).map(Self.account) ?? .unknown
+            let relay = JSON.read(SessionRelayRequest.self, from: text.utf8).map(Self.relay)
+            self =
+                relay ?? JSON.read(AccountRequestMessage.self, from: text.utf8).map(Self.account) ?? .unknown
         }
 
         /// The name of the member that must handle the step; nil for the current primary.
@@ -62,16 +63,16 @@ final class AccountHandler {
         }
     }
 
-    func take(_ call: ControlCall) {
-        let step = Step(call.arguments[.matter] ?? "")
+    func handle(_ call: ControlCall) {
+        let step = AccountRequestStep(call.arguments[.matter] ?? "")
         if case .unknown = step {
             return call.fail(.usage, "the agent does not understand this request about roles or databases")
         }
         guard let member = step.member.map({ MemberID($0) }) ?? node.openPrimary else {
-            return call.reply(AccountProgress(.notNow, "the cluster has no primary that accepts writes"))
+            return call.reply(AccountRequestReply(.notNow, "the cluster has no primary that accepts writes"))
         }
         peers.ask(member, PeerRequests.accounts, step, within: Self.timeout) {
-            var progress = $0 ?? AccountProgress(.silent, "the agent of \(member) does not answer")
+            var progress = $0 ?? AccountRequestReply(.silent, "the agent of \(member) does not answer")
             progress.member = member.name
             call.reply(progress)
         }

@@ -47,9 +47,9 @@ final class AccountJobs {
         self.loop = loop
     }
 
-    func take(_ step: AccountStep, _ reply: @escaping (AccountProgress) -> Void) {
-        guard let ticket = step.ticket else { return reply(AccountProgress(.ticket, issueTicket())) }
-        guard let job = jobs[ticket] else { return reply(AccountProgress(.forgotten)) }
+    func handle(_ step: AccountRequestMessage, _ reply: @escaping (AccountRequestReply) -> Void) {
+        guard let ticket = step.ticket else { return reply(AccountRequestReply(.ticket, issueTicket())) }
+        guard let job = jobs[ticket] else { return reply(AccountRequestReply(.forgotten)) }
         job.askedAt = BootClock.now()
         if case .unused = job.state { start(job, step.request) }
         guard job.isRunning else { return reply(Self.progress(job.state, from: step.offset)) }
@@ -61,14 +61,14 @@ final class AccountJobs {
         }
     }
 
-    private static func progress(_ state: Job.State, from offset: Int) -> AccountProgress {
+    private static func progress(_ state: Job.State, from offset: Int) -> AccountRequestReply {
         switch state {
-        case .unused, .running: return AccountProgress(.running)
-        case .declined(let reason): return AccountProgress(.notNow, reason)
+        case .unused, .running: return AccountRequestReply(.running)
+        case .declined(let reason): return AccountRequestReply(.notNow, reason)
         case .finished(let json):
             let rest = json.dropFirst(max(0, offset))
             let text = rest.prefix(partBytes).base64EncodedString()
-            return AccountProgress(rest.count > partBytes ? .part : .lastPart, text)
+            return AccountRequestReply(rest.count > partBytes ? .part : .lastPart, text)
         }
     }
 
@@ -111,7 +111,7 @@ final class AccountJobs {
             return job.end(
                 as: .declined("\(me) is already running \(Self.mostAtOnce) role or database commands"))
         }
-        let accounts = LocalAccounts(
+        let accounts = LocalAccountExecutor(
             node.configuration.postgresInstance, document.credentials,
             isolatesApplications: document.security?.isolatesApplications == true)
         job.state = .running

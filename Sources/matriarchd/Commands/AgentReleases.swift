@@ -12,6 +12,6 @@ extension StatusReport {
         }
         guard let old else { return nil }
         return "\(old.name) has matriarchd \(old.agentVersion ?? ""), which does not support \(feature): "
-            + "first upgrade all members to \(Release.version)"
+            + "first upgrade all members to \(MatriarchVersion.version)"
     }
 }

@@ -12,7 +12,7 @@ final class CertificateHandler {
 
     init(node: any NodeView) { self.node = node }
 
-    func take(_ call: ControlCall) {
+    func handle(_ call: ControlCall) {
         guard let document = node.document else {
             return call.fail(.tryAgain, "this node is in no cluster yet, so it has no CA certificate")
         }
@@ -25,10 +25,10 @@ final class CertificateHandler {
         let key = security.keys.current
         do {
             let known = made?.key == key ? made?.certificate : nil
-            let certificate = try known ?? ClusterAuthority(key: key).certificate()
+            let certificate = try known ?? ClusterCertificateAuthority(key: key).certificate()
             made = (key, certificate)
             let own = security.ownCertificates.map(\.name)
-            call.reply(AuthorityAnswer(certificate: certificate, ownCertificates: own))
+            call.reply(CACertificateReply(certificate: certificate, ownCertificates: own))
         } catch { call.fail(.refused, "\(error)") }
     }
 }

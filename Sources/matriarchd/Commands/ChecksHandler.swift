@@ -8,7 +8,7 @@ import Supervision
 final class ChecksHandler: PeerService {
     /// How much testing a member does before it answers. With `known`, the member only returns its latest
     /// results. The raw value is sent in the request.
-    private enum Depth: String {
+    private enum CheckDepth: String {
         case known = "known"
         /// The member first runs its readiness probe once, in the normal mode. `matriarch status --check`
         /// uses this.
@@ -23,24 +23,24 @@ final class ChecksHandler: PeerService {
     var watch: ReadinessWatch?
     var settings: SettingsCheck?
 
-    override init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+    override init(node: any NodeView, loop: EventLoop, peers: PeerRequestDispatcher) {
         super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.checks) { [unowned self] depth, reply in
-            own(Depth(rawValue: depth) ?? .known) { reply(Self.regrouped($0, as: "unproven")) }
+            own(CheckDepth(rawValue: depth) ?? .known) { reply(Self.regrouped($0, as: "unproven")) }
         }
     }
 
-    func take(_ call: ControlCall) {
+    func handle(_ call: ControlCall) {
         let all = node.status().members
         guard all.allSatisfy(\.reachable) || startupEnd.isPast else {
-            loop.after(.milliseconds(50)) { [self] in take(call) }
+            loop.after(.milliseconds(50)) { [self] in handle(call) }
             return
         }
         let members = all.filter { $0.name == call.arguments[.node] ?? $0.name }
         if let name = call.arguments[.node], members.isEmpty {
             return call.fail(.refused, notAMember(name, of: all.map(\.name)))
         }
-        let depth: Depth =
+        let depth: CheckDepth =
             call.arguments[.now] != nil ? .thorough : call.arguments[.round] != nil ? .round : .known
         collect(from: members, depth) { call.reply($0) }
     }
@@ -61,7 +61,8 @@ final class ChecksHandler: PeerService {
     }
 
     private func collect(
-        from members: [StatusReport.Line], _ depth: Depth, _ done: @escaping ([MemberCheck]) -> Void
+        from members: [StatusReport.MemberStatus], _ depth: CheckDepth,
+        _ done: @escaping ([MemberCheck]) -> Void
     ) {
         if members.isEmpty { return done(node.checkList()) }
         let asked = members.filter { $0.name == node.me.name || $0.reachable }
@@ -73,14 +74,14 @@ final class ChecksHandler: PeerService {
         }
     }
 
-    private func own(_ depth: Depth, _ done: @escaping ([MemberCheck]) -> Void) {
+    private func own(_ depth: CheckDepth, _ done: @escaping ([MemberCheck]) -> Void) {
         guard depth != .known, let settings else { return done(node.checkList()) }
         settings.run { [self] in prove(depth, done) }
     }
 
-    private func prove(_ depth: Depth, _ done: @escaping ([MemberCheck]) -> Void) {
+    private func prove(_ depth: CheckDepth, _ done: @escaping ([MemberCheck]) -> Void) {
         guard let watch else { return done(node.checkList()) }
-        watch.prove(thoroughly: depth == .thorough) { [node] isTried in
+        watch.runProbe(thoroughly: depth == .thorough) { [node] isTried in
             let (list, me) = (node.checkList(), node.configuration.nodeName)
             let isFailing = list.contains { $0.group == MemberCheck.readiness && $0.isFailing }
             let fault = ReadinessFault(
@@ -95,7 +96,7 @@ final class ChecksHandler: PeerService {
     /// Returns substitute results for a member that has sent no checks. For an unreachable member, these are
     /// the faults that the cluster status lists. For a reachable member, the result says that its agent did
     /// not answer.
-    private static func unasked(_ member: StatusReport.Line) -> [MemberCheck] {
+    private static func unasked(_ member: StatusReport.MemberStatus) -> [MemberCheck] {
         guard member.reachable else { return member.notReady.map { MemberCheck(node: member.name, $0) } }
         let fault = ReadinessFault(
             .agent, "the agent on \(member.name) did not answer, or its answer can't be read",

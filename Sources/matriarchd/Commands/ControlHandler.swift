@@ -14,8 +14,8 @@ final class ControlHandler: ControlServerDelegate {
     private let node: any NodeView
     private let loop: EventLoop
     private let journal: EventJournal
-    private let helpers: Helpers
-    private let ownUser = OwnUser.name
+    private let helpers: AgentComponents
+    private let ownUser = CurrentUser.name
     private var server: ControlServer?
     /// The interval at which the other members are polled for new events while a client follows the events.
     private static let followEvery = Duration.seconds(1)
@@ -25,7 +25,7 @@ final class ControlHandler: ControlServerDelegate {
     /// The requests whose clients are waiting for a switchover to begin.
     private var switching: Set<ControlRequestID> = []
 
-    init(node: any NodeView, loop: EventLoop, journal: EventJournal, helpers: Helpers) {
+    init(node: any NodeView, loop: EventLoop, journal: EventJournal, helpers: AgentComponents) {
         self.node = node
         self.loop = loop
         self.journal = journal
@@ -46,7 +46,7 @@ final class ControlHandler: ControlServerDelegate {
     ]
 
     func control(
-        _ id: ControlRequestID, asks entry: CommandEntry, arguments: Arguments, by: ControlCredentials
+        _ id: ControlRequestID, asks entry: CommandDefinition, arguments: Arguments, by: ControlCredentials
     ) {
         let call = ControlCall(
             command: entry.id, arguments: arguments, asker: by, request: node.request, id: id, server: server)
@@ -56,8 +56,8 @@ final class ControlHandler: ControlServerDelegate {
                 .refused, "this command is refused, because it needs a primary: \(StandbySource.refusal)")
         }
         switch entry.id {
-        case .status, .alarms: call.reply(DatedStatus(node.status()))
-        case .checks: helpers.checks.take(call)
+        case .status, .alarms: call.reply(StatusReportJSON(node.status()))
+        case .checks: helpers.checks.handle(call)
         case .explain: explain(call)
         case .doctor: doctor(call)
         case .memberList: members(call)
@@ -83,19 +83,19 @@ final class ControlHandler: ControlServerDelegate {
         case .configShow: helpers.settings.lines(for: by) { call.reply($0) }
         case .configExport: helpers.settings.export(call)
         case .configSet, .configReset, .configApply: configure(call)
-        case .accessSet, .accessShow, .accessCheck, .accessReset: helpers.access.take(call)
-        case .sessions: helpers.sessions.take(call)
-        case .certificateAuthority: helpers.certificates.take(call)
-        case .passwordRotate, .secretRotate: helpers.rotation.take(call)
-        case .accountRequest: helpers.accounts.take(call)
-        case .backupConfigure: helpers.repository.take(call)
-        case .backupCreate, .backupList: helpers.backups.take(call)
-        case .backupVerify: helpers.verifier.take(call)
-        case .restore: helpers.restorer.take(call)
-        case .upgrade: helpers.upgrade.take(call)
+        case .accessSet, .accessShow, .accessCheck, .accessReset: helpers.access.handle(call)
+        case .sessions: helpers.sessions.handle(call)
+        case .certificateAuthority: helpers.certificates.handle(call)
+        case .passwordRotate, .secretRotate: helpers.rotation.handle(call)
+        case .accountRequest: helpers.accounts.handle(call)
+        case .backupConfigure: helpers.repository.handle(call)
+        case .backupCreate, .backupList: helpers.backups.handle(call)
+        case .backupVerify: helpers.verifier.handle(call)
+        case .restore: helpers.restorer.handle(call)
+        case .upgrade: helpers.upgrade.handle(call)
         case .upgradeFinish: call.submit(.upgrade(request: .finish(dryRun: arguments[.dryRun] != nil)))
         case .upgradeCancel: call.submit(.upgrade(request: .cancel))
-        case .upgradeRollback: helpers.rollback.take(call)
+        case .upgradeRollback: helpers.rollback.handle(call)
         case .clusterPromote:
             call.submit(.promoteCluster(dryRun: arguments[.dryRun] != nil, force: arguments[.force] != nil))
         case .clusterDemote: demote(call)
@@ -117,8 +117,8 @@ final class ControlHandler: ControlServerDelegate {
                 .usage, "--source is needed, such as 'host=db1,db2,db3 port=5433 user=replicator'")
         }
         do {
-            let address = try SourceAddress.read(text)
-            let login = SourceLogin(
+            let address = try StandbySourceConninfo.read(text)
+            let login = SourceConnectionSettings(
                 address, password: call.arguments[.password] ?? address.password?.text ?? "")
             call.submit(.demoteCluster(source: login, dryRun: call.arguments[.dryRun] != nil))
         } catch { call.fail(.usage, "--source \(error)") }
@@ -135,7 +135,7 @@ final class ControlHandler: ControlServerDelegate {
     }
 
     private func doctor(_ call: ControlCall) {
-        var (examined, proven): ([Finding]?, [MemberCheck]?)
+        var (examined, proven): ([DiagnosticFinding]?, [MemberCheck]?)
         let conclude = { [node] in
             if let examined, let proven {
                 call.reply(node.status().findings(beside: examined, checks: proven))
@@ -165,14 +165,15 @@ final class ControlHandler: ControlServerDelegate {
 
     private func members(_ call: ControlCall) {
         let document = node.document
-        let lines = document.map { document in document.members.map { MemberLine($0, of: document) } } ?? []
+        let lines =
+            document.map { document in document.members.map { MemberListRow($0, of: document) } } ?? []
         call.reply(lines)
     }
 
     /// Answers the dry run of `member remove` or `member demote-voter` from this node's own state. Nothing is
     /// submitted to the Raft leader.
     private func preview(_ call: ControlCall, of command: String?) {
-        let previews: [CommandID: (MemberID) -> MemberPreview] = [
+        let previews: [CommandID: (MemberID) -> MemberCommandPreview] = [
             .memberRemove: node.previewRemoval, .memberDemoteVoter: node.previewDemotion,
         ]
         guard let known = command.flatMap(CommandID.init), let preview = previews[known] else {
@@ -196,7 +197,7 @@ final class ControlHandler: ControlServerDelegate {
         let follow = call.arguments[.follow] != nil
         let sinceText = call.arguments[.since] ?? "0"
         guard let since = ControlHandler.beginning(sinceText) else {
-            let right = "a duration such as 2h, at most \(Quantity.text(Quantity.longest))"
+            let right = "a duration such as 2h, at most \(UnitValueFormat.text(UnitValueFormat.longest))"
             let other = "a time in UTC such as 2026-11-21T02:00"
             return call.fail(.usage, "--since \(sinceText): must be \(right), or \(other)")
         }
@@ -239,7 +240,7 @@ final class ControlHandler: ControlServerDelegate {
     /// member comes with the time of the oldest event that it sent.
     static func cut(_ events: [LoggedEvent], asking own: String) -> [(name: String, oldest: String)] {
         let told = Dictionary(grouping: events, by: \.node).filter { name, events in
-            events.count >= (name == own ? EventJournal.memoryLimit : PeerQuestions.eventLimit)
+            events.count >= (name == own ? EventJournal.memoryLimit : PeerRequestDispatcher.eventLimit)
         }
         return told.map { name, events in (name: name, oldest: events.map(\.time).min() ?? "") }
             .sorted { $0.name < $1.name }
@@ -248,7 +249,7 @@ final class ControlHandler: ControlServerDelegate {
     /// Converts the value of `--since` to a prefix of an ISO 8601 time. Returns nil if the value is invalid.
     private static func beginning(_ sinceText: String) -> String? {
         if sinceText == "0" { return "" }
-        if let length = Quantity.parsed(sinceText) {
+        if let length = UnitValueFormat.parsed(sinceText) {
             let now = WallClock.now()
             return WallClock.iso8601((now.seconds - length.milliseconds / 1000, now.nanoseconds))
         }
@@ -314,15 +315,15 @@ final class ControlHandler: ControlServerDelegate {
         switching.insert(call.id)
         let primary = node.openPrimary
         helpers.inquiries.unlogged { [self] warnings in
-            let wish = SwitchoverWaits.Wish(command) { [self] answer in
+            let wish = SwitchoverRetrier.SwitchoverRequest(command) { [self] answer in
                 switching.remove(call.id)
                 var answer = answer
-                if answer.target != nil { answer.content += warnings.map(AnswerLine.warning) }
+                if answer.target != nil { answer.content += warnings.map(CommandOutputLine.warning) }
                 guard answer.target != nil, call.arguments[.dryRun] != nil else {
                     return call.conclude(answer)
                 }
                 helpers.sessionOrders.forecast { lines in
-                    answer.content += lines.map(AnswerLine.plain)
+                    answer.content += lines.map(CommandOutputLine.plain)
                     call.conclude(answer)
                 }
             }
@@ -353,19 +354,21 @@ final class ControlHandler: ControlServerDelegate {
 
     /// Returns a record of who accepted the possible data loss of a forced command, and when. Returns nil for
     /// a dry run.
-    private func consent(_ call: ControlCall) -> Consent? {
+    private func consent(_ call: ControlCall) -> DataLossConsent? {
         guard call.arguments[.dryRun] == nil else { return nil }
         // The caller is root or the agent's own user, because the control server rejects forced commands from
         // anybody else.
         let account = call.asker.uid == 0 ? "root" : ownUser
-        return Consent(by: "\(account) on \(node.configuration.nodeName)", at: WallClock.now().seconds)
+        return DataLossConsent(
+            by: "\(account) on \(node.configuration.nodeName)", at: WallClock.now().seconds)
     }
 
     private func pause(_ call: ControlCall) {
         var length: Duration?
         if let text = call.arguments[.for] {
-            guard let read = Quantity.parsed(text), read >= .seconds(1) else {
-                let right = "a duration such as 1h, from 1s to \(Quantity.text(Quantity.longest))"
+            guard let read = UnitValueFormat.parsed(text), read >= .seconds(1) else {
+                let right =
+                    "a duration such as 1h, from 1s to \(UnitValueFormat.text(UnitValueFormat.longest))"
                 return call.fail(.usage, "--for \(text): must be \(right)")
             }
             length = read

@@ -24,12 +24,13 @@ final class Doctor {
     private static let capacity = 4
 
     private let node: any NodeView
-    private let peers: PeerQuestions
+    private let peers: PeerRequestDispatcher
     private let network: PeerNetwork
     private let worker: WorkerThread
     var settings: SettingsCheck?
 
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions, network: PeerNetwork) throws(SystemError)
+    init(node: any NodeView, loop: EventLoop, peers: PeerRequestDispatcher, network: PeerNetwork)
+        throws(SystemError)
     {
         self.node = node
         self.peers = peers
@@ -41,7 +42,7 @@ final class Doctor {
     // MARK: this node
 
     /// Runs this node's checks. The slow checks run on a worker thread, because a disk or Postgres may hang.
-    func examineNode(_ done: @escaping ([Finding]) -> Void) {
+    func examineNode(_ done: @escaping ([DiagnosticFinding]) -> Void) {
         let configuration = node.configuration
         let name = configuration.nodeName
         let lines = node.status().members
@@ -52,11 +53,11 @@ final class Doctor {
         let known =
             node.findings + LinkFindings(node: node, network: network).findings
             + ProxyFindings.of(configuration, node.document?.security)
-        var (slow, pending): ([Finding]?, [Finding]?) = (nil, settings == nil ? [] : nil)
+        var (slow, pending): ([DiagnosticFinding]?, [DiagnosticFinding]?) = (nil, settings == nil ? [] : nil)
         let finish = {
             if let slow, let pending { done((known + pending + slow).map { Doctor.signed($0, name) }) }
         }
-        let conclude = { (found: [Finding]?) in
+        let conclude = { (found: [DiagnosticFinding]?) in
             slow = found ?? [Doctor.stuck]
             finish()
         }
@@ -64,7 +65,7 @@ final class Doctor {
             pending = settings?.findings
             finish()
         }
-        let secret: @Sendable () -> [Finding] = { [document = node.document] in
+        let secret: @Sendable () -> [DiagnosticFinding] = { [document = node.document] in
             SecretFiles(configuration).findings(document, node: name, members: lines)
         }
         do {
@@ -74,16 +75,19 @@ final class Doctor {
         } catch { conclude(nil) }
     }
 
-    private static let stuck = Finding(
+    private static let stuck = DiagnosticFinding(
         .warning, "doctor",
         "the checks of this machine timed out: possible causes are a disk or a DNS server that does not "
             + "respond",
         remedy: "on that node, run: dmesg | tail; ps -u postgres -Lo stat,wchan,comm | grep ^D")
 
-    private static func slowFindings(_ configuration: Configuration, _ members: [Member]?) -> [Finding] {
+    private static func slowFindings(_ configuration: Configuration, _ members: [Member]?)
+        -> [DiagnosticFinding]
+    {
         let unreadable = AgentUser(of: configuration).findings
         var findings =
-            MachineFacts(of: configuration).findings + OldLibraries(configuration: configuration).findings
+            HostDiagnostics(of: configuration).findings
+            + ReplacedLibraryCheck(configuration: configuration).findings
         findings += unreadable.isEmpty ? readinessFindings(configuration) : unreadable
         // The remaining checks need Postgres, which runs only on a data node that has joined a cluster.
         guard configuration.nodeKind == .data, let members else { return findings }
@@ -98,7 +102,7 @@ final class Doctor {
         return findings + certificateFindings(configuration.postgresInstance, within: left)
     }
 
-    private static func signed(_ finding: Finding, _ name: String) -> Finding {
+    private static func signed(_ finding: DiagnosticFinding, _ name: String) -> DiagnosticFinding {
         var finding = finding
         finding.node = name
         return finding
@@ -106,7 +110,7 @@ final class Doctor {
 
     /// Checks that this node's cluster secret and certificate can be loaded from their files, and that the
     /// certificate does not expire soon.
-    private static func readinessFindings(_ configuration: Configuration) -> [Finding] {
+    private static func readinessFindings(_ configuration: Configuration) -> [DiagnosticFinding] {
         // A missing default secret file is no problem, because a node without peers generates the secret when
         // it starts.
         let hasFiles = configuration.clusterSecretFile != nil || configuration.tlsCAFile != nil
@@ -123,20 +127,23 @@ final class Doctor {
                 ? "copy the secret file from another member, and give it owner postgres and mode 600"
                 : "replace the certificate files: the agent reads them once a minute"
             return [
-                Finding(.alarm, "secret", "the agent would fail at its next start: \(error)", remedy: remedy)
+                DiagnosticFinding(
+                    .alarm, "secret", "the agent would fail at its next start: \(error)", remedy: remedy)
             ]
         }
     }
 
     /// Checks that the certificate which this member's Postgres presents to clients is readable and does not
     /// expire soon.
-    private static func certificateFindings(_ instance: PostgresInstance, within time: Duration) -> [Finding]
+    private static func certificateFindings(_ instance: PostgresInstance, within time: Duration)
+        -> [DiagnosticFinding]
     {
         guard time > .zero, let path = instance.certificateFile(within: time) else { return [] }
         let remedy = "put a new certificate in \(path), then run: select pg_reload_conf()"
-        guard let text = try? Files.readAll(path, limit: 1 << 20), let end = Certificate.end(of: text) else {
+        guard let text = try? Files.readAll(path, limit: 1 << 20), let end = CertificateExpiry.end(of: text)
+        else {
             let problem = "the certificate of Postgres, \(path), can't be read"
-            return [Finding(.warning, "certificate", problem, remedy: remedy)]
+            return [DiagnosticFinding(.warning, "certificate", problem, remedy: remedy)]
         }
         return endFindings(
             end, of: "the certificate of Postgres", "clients that verify it cannot connect", remedy: remedy)
@@ -144,26 +151,26 @@ final class Doctor {
 
     private static func endFindings(
         _ end: Int64, of what: String, _ consequence: String, remedy: String
-    ) -> [Finding] {
+    ) -> [DiagnosticFinding] {
         let left = end - WallClock.now().seconds
         let days = left / 86_400
         guard days < daysToRenew else { return [] }
         let problem = left < 0 ? "\(what) has expired: \(consequence)" : "\(what) expires in \(days) days"
-        return [Finding(left < 0 ? .alarm : .warning, "certificate", problem, remedy: remedy)]
+        return [DiagnosticFinding(left < 0 ? .alarm : .warning, "certificate", problem, remedy: remedy)]
     }
 
     private static let daysToRenew = 30
 
     /// Checks that this node can connect to the Postgres port of every other data member. After a failover,
     /// any member may have to stream WAL from any other.
-    private static func postgresPortFindings(_ members: [Member], but name: String) -> [Finding] {
+    private static func postgresPortFindings(_ members: [Member], but name: String) -> [DiagnosticFinding] {
         let others = members.filter { $0.kind == .data && $0.id.name != name }
         let probes = others.map { PortProbe($0.address, UInt16(clamping: $0.postgresPort)) }
         let deadline = Deadline.after(connectTime)
         return zip(others, probes).compactMap { member, probe in
             guard let reason = probe.refusal(until: deadline) else { return nil }
             let port = member.postgresPort
-            return Finding(
+            return DiagnosticFinding(
                 .warning, "ports", "Postgres on \(member.id) can't be reached from this node: \(reason)",
                 remedy:
                     "check that the firewall lets the members reach \(member.address) on postgres_port "
@@ -175,7 +182,7 @@ final class Doctor {
     // MARK: the cluster
 
     /// Collects the findings of all reachable members, and reports those that did not answer.
-    func examineCluster(_ done: @escaping ([Finding]) -> Void) {
+    func examineCluster(_ done: @escaping ([DiagnosticFinding]) -> Void) {
         let zones = node.explanation().zoneFindings
         let others = node.status().members.filter(\.reachable).map { MemberID($0.name) }.filter {
             $0 != node.me
@@ -186,7 +193,7 @@ final class Doctor {
                 peers.askAll(others, PeerRequests.findings, "", within: Doctor.timeout + .seconds(1)) {
                     let theirs = Doctor.findings(in: $0)
                     let untimed = $0.all.map(\.member).filter { clocks[$0] == nil }.map {
-                        Finding(
+                        DiagnosticFinding(
                             .note, "clock",
                             "this member's clock could not be checked: its agent did not answer in time",
                             node: $0.name)
@@ -199,21 +206,23 @@ final class Doctor {
 
     /// Returns the findings that the members sent, plus a warning for each member that sent no readable
     /// answer.
-    static func findings(in answers: PeerQuestions.Answers<[Finding]>) -> [Finding] {
+    static func findings(in answers: PeerRequestDispatcher.Answers<[DiagnosticFinding]>)
+        -> [DiagnosticFinding]
+    {
         let missing =
             answers.silent.map { ($0, "did not answer") }
             + answers.unreadable.map { ($0, "gave an answer that can't be read") }
         return answers.all.flatMap(\.value)
             + missing.map { name, reason in
-                Finding(
+                DiagnosticFinding(
                     .warning, "doctor",
                     "its agent \(reason): this member's own checks are missing from this report",
                     remedy: "on \(name), run: matriarch doctor", node: name)
             }
     }
 
-    static func clockFindings(_ answers: PeerQuestions.Answers<ClockReading>, beside name: String)
-        -> [Finding]
+    static func clockFindings(_ answers: PeerRequestDispatcher.Answers<ClockReading>, beside name: String)
+        -> [DiagnosticFinding]
     {
         let (mine, now) = (ClockReading().milliseconds, BootClock.now())
         return answers.all.compactMap { answer in
@@ -227,7 +236,7 @@ final class Doctor {
                 ? ""
                 : ". If the primary's clock disagrees with a majority of the members, scheduled "
                     + "backups stop, and an alarm reports that"
-            return Finding(
+            return DiagnosticFinding(
                 .warning, "clock",
                 "its clock is \(abs(offset)) ms \(way) the clock of \(name): timestamps in logs and "
                     + "events are out of order. The primary's lease is not affected"

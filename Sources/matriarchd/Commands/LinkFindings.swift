@@ -8,14 +8,14 @@ struct LinkFindings {
     let node: any NodeView
     let network: PeerNetwork
 
-    var findings: [Finding] {
+    var findings: [DiagnosticFinding] {
         let members = node.document?.members ?? []
         return members.isEmpty ? seedFindings() : linkFindings(members) + replicationFindings(members)
     }
 
     /// Advises turning on TLS if replication between the members is unprotected. Only the primary reports
     /// this, because it concerns the whole cluster.
-    private func replicationFindings(_ members: [Member]) -> [Finding] {
+    private func replicationFindings(_ members: [Member]) -> [DiagnosticFinding] {
         guard let document = node.document, document.primary?.member == node.me,
             members.count(where: { $0.kind == .data }) > 1, document.security?.tls.isUsed != true,
             node.configuration.replicationCertificates == .off
@@ -33,12 +33,12 @@ struct LinkFindings {
 
     /// Reports which addresses from the `peers` setting are connected, and why the others are not. These
     /// findings are used while this node is in no cluster.
-    private func seedFindings() -> [Finding] {
-        node.settings.seeds.flatMap { seed -> [Finding] in
+    private func seedFindings() -> [DiagnosticFinding] {
+        node.settings.seeds.flatMap { seed -> [DiagnosticFinding] in
             let places = network.places(of: seed.target)
             if places.isEmpty, seed.host.hasPrefix(PeerAddress.groupPrefix) {
                 return [
-                    Finding(
+                    DiagnosticFinding(
                         .warning, "peers", "\(seed.host) does not resolve to any node other than this one",
                         remedy: "start the other nodes, or fix the DNS records of that name")
                 ]
@@ -47,25 +47,27 @@ struct LinkFindings {
         }
     }
 
-    private func finding(_ place: PeerPlace) -> Finding {
+    private func finding(_ place: PeerAddressStatus) -> DiagnosticFinding {
         let address = place.endpoint
-        if let peer = place.peer { return Finding(.note, "peers", "connected to \(peer) at \(address)") }
-        guard let failure = place.failure else {
-            return Finding(.note, "peers", "trying to connect to \(address)")
+        if let peer = place.peer {
+            return DiagnosticFinding(.note, "peers", "connected to \(peer) at \(address)")
         }
-        return Finding(
+        guard let failure = place.failure else {
+            return DiagnosticFinding(.note, "peers", "trying to connect to \(address)")
+        }
+        return DiagnosticFinding(
             .warning, "peers", "no connection to \(address): \(failure)", remedy: remedy(failure, at: address)
         )
     }
 
     /// Reports the members with which a connection is missing. Each pair of agents has two connections, one
     /// opened by each side, so this node can check both directions.
-    private func linkFindings(_ members: [Member]) -> [Finding] {
+    private func linkFindings(_ members: [Member]) -> [DiagnosticFinding] {
         let others = members.filter { $0.id != node.me }
         let there = Set(network.reachable.map(\.name))
-        let here = Set(network.visitors.map(\.name))
+        let here = Set(network.incomingPeers.map(\.name))
         let absent = node.status().members.filter { !$0.reachable }.map(\.name)
-        var findings: [Finding] = []
+        var findings: [DiagnosticFinding] = []
         for member in others where !there.contains(member.id.name) || !here.contains(member.id.name) {
             let isHere = there.contains(member.id.name)
             let way = isHere ? "from \(member.id) to this node" : "from this node to \(member.id)"
@@ -78,14 +80,15 @@ struct LinkFindings {
             case .noAddress, .refused: break
             }
             findings.append(
-                Finding(
+                DiagnosticFinding(
                     .warning, "ports",
                     "no agent connection \(way)" + (failure.map { ": \($0)" } ?? ""),
                     remedy: remedy(failure, at: target.endpoint)))
         }
         if findings.isEmpty, absent.isEmpty, !others.isEmpty {
             findings.append(
-                Finding(.ok, "ports", "connected in both directions with all \(others.count) other agents"))
+                DiagnosticFinding(
+                    .ok, "ports", "connected in both directions with all \(others.count) other agents"))
         }
         return findings
     }

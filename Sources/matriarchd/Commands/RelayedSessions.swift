@@ -5,7 +5,7 @@ import Platform
 import Postgres
 
 /// The primary's end of the Postgres sessions that the agents relay for `matriarch connect`. The command
-/// drives each session with a series of `RelayStep` requests.
+/// drives each session with a series of `SessionRelayRequest` requests.
 ///
 /// Each session is a connection to Postgres' Unix socket, where peer authentication admits the agent's role.
 final class RelayedSessions {
@@ -34,10 +34,10 @@ final class RelayedSessions {
         self.loop = loop
     }
 
-    func take(_ step: RelayStep, _ reply: @escaping (AccountProgress) -> Void) {
+    func handle(_ step: SessionRelayRequest, _ reply: @escaping (AccountRequestReply) -> Void) {
         if step.relay == .open { return reply(open()) }
         guard let ticket = step.ticket, let connection = connections[ticket] else {
-            return reply(AccountProgress(.forgotten))
+            return reply(AccountRequestReply(.forgotten))
         }
         connection.askedAt = BootClock.now()
         switch step.relay {
@@ -45,29 +45,29 @@ final class RelayedSessions {
         case .write: reply(Self.write(step.bytes, to: connection))
         case .open, .close:
             end(ticket)
-            reply(AccountProgress(.lastPart))
+            reply(AccountRequestReply(.lastPart))
         }
     }
 
-    private func open() -> AccountProgress {
+    private func open() -> AccountRequestReply {
         let (me, configuration) = (node.me, node.configuration)
         guard node.openPrimary == me else {
-            return AccountProgress(
+            return AccountRequestReply(
                 .notNow,
                 "\(me) was expected to be the primary, but does not accept writes at the "
                     + "moment. See `matriarch status`")
         }
         guard connections.count < Self.mostAtOnce else {
-            return AccountProgress(
+            return AccountRequestReply(
                 .notNow, "\(me) is already relaying \(Self.mostAtOnce) sessions for matriarch commands")
         }
         let ticket = SecureRandom.key()
         let path = "\(configuration.runtimeDirectory)/.s.PGSQL.\(configuration.postgresPort)"
         do { connections[ticket] = Connection(fd: try Sockets.connect(to: .unix(path))) } catch {
-            return AccountProgress(.notNow, "\(me): \(error)")
+            return AccountRequestReply(.notNow, "\(me): \(error)")
         }
         endWhenIdle(ticket)
-        return AccountProgress(.ticket, ticket)
+        return AccountRequestReply(.ticket, ticket)
     }
 
     private func end(_ ticket: String) {
@@ -83,10 +83,10 @@ final class RelayedSessions {
         loop.at(limit) { [weak self] in self?.endWhenIdle(ticket) }
     }
 
-    private func awaitBytes(_ connection: Connection, _ reply: @escaping (AccountProgress) -> Void) {
+    private func awaitBytes(_ connection: Connection, _ reply: @escaping (AccountRequestReply) -> Void) {
         connection.wake.take()?()
         do { try loop.watch(connection.fd, .read) { _ in connection.wake.take()?() } } catch {
-            return reply(AccountProgress(.lastPart, "\(error)"))
+            return reply(AccountRequestReply(.lastPart, "\(error)"))
         }
         let timer = loop.after(AccountJobs.longestWait) {
             connection.wake.take()?()
@@ -98,22 +98,22 @@ final class RelayedSessions {
         }
     }
 
-    private static func read(_ fd: Int32) -> AccountProgress {
-        var room = [UInt8](repeating: 0, count: RelayStep.mostBytes)
+    private static func read(_ fd: Int32) -> AccountRequestReply {
+        var room = [UInt8](repeating: 0, count: SessionRelayRequest.mostBytes)
         switch room.withUnsafeMutableBytes({ try? Sockets.read(fd, into: $0) }) {
-        case .bytes(let count): return AccountProgress(.part, Data(room[..<count]).base64EncodedString())
-        case .wouldBlock: return AccountProgress(.running)
-        case .closed, nil: return AccountProgress(.lastPart)
+        case .bytes(let count): return AccountRequestReply(.part, Data(room[..<count]).base64EncodedString())
+        case .wouldBlock: return AccountRequestReply(.running)
+        case .closed, nil: return AccountRequestReply(.lastPart)
         }
     }
 
-    private static func write(_ text: String?, to connection: Connection) -> AccountProgress {
-        guard let bytes = Data(base64Encoded: text ?? "") else { return AccountProgress(.lastPart) }
-        if bytes.isEmpty { return AccountProgress(.running, "0") }
+    private static func write(_ text: String?, to connection: Connection) -> AccountRequestReply {
+        guard let bytes = Data(base64Encoded: text ?? "") else { return AccountRequestReply(.lastPart) }
+        if bytes.isEmpty { return AccountRequestReply(.running, "0") }
         switch try? Sockets.write(connection.fd, [UInt8](bytes)) {
-        case .bytes(let count): return AccountProgress(.running, String(count))
-        case .wouldBlock: return AccountProgress(.running, "0")
-        case .closed, nil: return AccountProgress(.lastPart)
+        case .bytes(let count): return AccountRequestReply(.running, String(count))
+        case .wouldBlock: return AccountRequestReply(.running, "0")
+        case .closed, nil: return AccountRequestReply(.lastPart)
         }
     }
 }

@@ -9,14 +9,14 @@ import Supervision
 final class RotationHandler {
     /// The component that applies a rotated cluster secret; nil on a node that authenticates only by
     /// certificates.
-    weak var secrets: SecretKeeper?
+    weak var secrets: SecretRotationApplier?
     weak var passwords: CredentialFiles?
 
     private let node: any NodeView
 
     init(node: any NodeView) { self.node = node }
 
-    func take(_ call: ControlCall) {
+    func handle(_ call: ControlCall) {
         guard let document = node.document else { return call.fail(.tryAgain, "no cluster yet") }
         call.command == .secretRotate ? rotateSecret(call, document) : rotatePassword(call, document)
     }
@@ -69,7 +69,7 @@ final class RotationHandler {
             return call.reply(passwords?.progress(of: role) ?? RotationProgress(isStored: false))
         }
         let password = call.arguments[.password] ?? ""
-        if let problem = PasswordText.problem(with: password) {
+        if let problem = PasswordValidator.problem(with: password) {
             return call.fail(.usage, "the password \(problem)")
         }
         let change: SecurityChange =

@@ -12,7 +12,7 @@ import Supervision
 final class SessionsHandler: PeerService {
     /// The kind of list that is requested from a member. In the request, this word is followed by the key
     /// after which the page begins.
-    private enum Subject: String {
+    private enum SessionListKind: String {
         case backends = "backends"
         case clients = "clients"
     }
@@ -26,13 +26,13 @@ final class SessionsHandler: PeerService {
 
     private let finder: ClientFinder
 
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions, clients: ClientFinder) {
+    init(node: any NodeView, loop: EventLoop, peers: PeerRequestDispatcher, clients: ClientFinder) {
         finder = clients
         super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.sessions) { [unowned self] question, reply in
             let words = question.split(separator: " ", maxSplits: 1).map(String.init)
             let place = words.dropFirst().first ?? ""
-            switch words.first.flatMap(Subject.init(rawValue:)) {
+            switch words.first.flatMap(SessionListKind.init(rawValue:)) {
             case .backends: ownBackends(after: Int32(place) ?? 0, reply)
             case .clients: ownClients(after: place, reply)
             case nil: break
@@ -40,7 +40,7 @@ final class SessionsHandler: PeerService {
         }
     }
 
-    func take(_ call: ControlCall) {
+    func handle(_ call: ControlCall) {
         guard let document = node.document, let primary = document.primary?.member else {
             return call.fail(.tryAgain, "this node does not know of a primary: see `matriarch status`")
         }
@@ -85,13 +85,13 @@ final class SessionsHandler: PeerService {
     /// Fetches a list from `member` page by page, and calls `each` with every page. The last page has no
     /// `next`, and may report a failure.
     private func pages(
-        of subject: Subject, from member: MemberID, after place: String = "",
-        _ each: @escaping (SessionPage) -> Void
+        of subject: SessionListKind, from member: MemberID, after place: String = "",
+        _ each: @escaping (SessionListPage) -> Void
     ) {
         peers.ask(member, PeerRequests.sessions, "\(subject.rawValue) \(place)", within: Self.pageTime) {
             each(
                 $0
-                    ?? SessionPage(
+                    ?? SessionListPage(
                         node: member.name, failure: "its agent does not answer, or its version is too old"))
             if let next = $0?.next { self.pages(of: subject, from: member, after: next, each) }
         }
@@ -99,15 +99,17 @@ final class SessionsHandler: PeerService {
 
     // MARK: This node's pages
 
-    private func ownBackends(after pid: Int32, _ done: @escaping (SessionPage) -> Void) {
+    private func ownBackends(after pid: Int32, _ done: @escaping (SessionListPage) -> Void) {
         let name = node.me.name
         guard node.servedEpoch != nil else {
             let failure = "\(name) is not in service as the primary at the moment. See `matriarch status`"
-            return done(SessionPage(node: name, failure: failure))
+            return done(SessionListPage(node: name, failure: failure))
         }
         finder.list(after: pid, limit: Self.backendsPerPage) { found in
-            guard let found else { return done(SessionPage(node: name, failure: "Postgres does not answer")) }
-            var page = SessionPage(node: name)
+            guard let found else {
+                return done(SessionListPage(node: name, failure: "Postgres does not answer"))
+            }
+            var page = SessionListPage(node: name)
             page.backends = found.map {
                 .init(
                     pid: $0.pid, user: $0.user, database: $0.database, application: $0.application,
@@ -118,18 +120,20 @@ final class SessionsHandler: PeerService {
         }
     }
 
-    private func ownClients(after place: String, _ done: @escaping (SessionPage) -> Void) {
+    private func ownClients(after place: String, _ done: @escaping (SessionListPage) -> Void) {
         let (name, configuration) = (node.me.name, node.configuration)
-        guard configuration.peerProxyPort != 0 else { return done(SessionPage(node: name)) }
+        guard configuration.peerProxyPort != 0 else { return done(SessionListPage(node: name)) }
         let deadline = Deadline.after(Self.proxyTime)
-        let silence = SessionPage(node: name, failure: "its proxy does not answer, or its version is too old")
-        guard let call = ProxyCall(in: configuration.runtimeDirectory, on: loop, until: deadline) else {
+        let silence = SessionListPage(
+            node: name, failure: "its proxy does not answer, or its version is too old")
+        guard let call = ProxyControlRequest(in: configuration.runtimeDirectory, on: loop, until: deadline)
+        else {
             return done(silence)
         }
         call.listClients { found in
             guard let found else { return done(silence) }
             let rest = found.map { (key: $0.seenAs.description, entry: $0) }.filter { $0.key > place }
-            var page = SessionPage(node: name)
+            var page = SessionListPage(node: name)
             page.clients = rest.sorted { $0.key < $1.key }.prefix(Self.clientsPerPage).map { key, entry in
                 let address = entry.client.port == nil ? nil : entry.client.description
                 return .init(seenAs: key, address: address, node: entry.node ?? name)

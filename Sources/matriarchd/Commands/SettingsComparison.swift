@@ -12,7 +12,7 @@ struct SettingsComparison {
     var hasBackups = false
 
     /// A difference between one member's value of a parameter and the cluster-wide value.
-    struct Departure {
+    struct SettingDeviation {
         enum Kind { case overruled, notInForce, notThereYet }
 
         let member: String
@@ -36,15 +36,15 @@ struct SettingsComparison {
 
     var silent: [String] { members.filter { $0.settings == nil }.map(\.name) }
 
-    func departures(from setting: PostgresSetting) -> [Departure] {
+    func departures(from setting: PostgresSetting) -> [SettingDeviation] {
         members.compactMap { member, settings in
             guard let settings else { return nil }
             let own = settings.first { $0.name == setting.name }
             guard let own, Self.isSame(own.value, setting.value) else {
-                let kind = own?.origin == .alterSystem ? Departure.Kind.overruled : .notThereYet
-                return Departure(member: member, kind: kind, value: own?.value)
+                let kind = own?.origin == .alterSystem ? SettingDeviation.Kind.overruled : .notThereYet
+                return SettingDeviation(member: member, kind: kind, value: own?.value)
             }
-            return own.running.map { Departure(member: member, kind: .notInForce, value: $0) }
+            return own.running.map { SettingDeviation(member: member, kind: .notInForce, value: $0) }
         }
     }
 
@@ -59,7 +59,7 @@ struct SettingsComparison {
     /// The parameters for which a difference between members is a warning rather than a note. Such a
     /// difference matters after a failover, because only the primary uses the parameter, or because
     /// applications depend on it.
-    private static let weighty: Set = [
+    private static let warningParameters: Set = [
         "archive_mode", "archive_command", "archive_library", "archive_timeout", "wal_level", "ssl",
         "shared_preload_libraries", "session_preload_libraries", "max_connections",
         "max_prepared_transactions",
@@ -68,12 +68,12 @@ struct SettingsComparison {
     ]
 
     /// The findings for `matriarch doctor`. They omit the parameters' values, which may be secrets.
-    var findings: [Finding] { overruled + unequal + uncompared }
+    var findings: [DiagnosticFinding] { overruled + unequal + uncompared }
 
-    private var uncompared: [Finding] {
+    private var uncompared: [DiagnosticFinding] {
         guard members.count > 1 else { return [] }
         return silent.map {
-            Finding(
+            DiagnosticFinding(
                 .note, "settings",
                 "this member did not answer, so its Postgres parameters were not compared with those of "
                     + "the other members",
@@ -83,10 +83,10 @@ struct SettingsComparison {
 
     /// Warnings about cluster-wide parameters that a member overrides with ALTER SYSTEM. Parameters that only
     /// await a restart are left out, because each member reports those itself.
-    private var overruled: [Finding] {
+    private var overruled: [DiagnosticFinding] {
         shared.flatMap { setting in
             departures(from: setting).filter { $0.kind == .overruled }.map { departure in
-                Finding(
+                DiagnosticFinding(
                     .warning, "settings",
                     "\(setting.name) differs from the cluster-wide value: "
                         + "\(departure.text(showsValue: false))",
@@ -98,7 +98,7 @@ struct SettingsComparison {
         }
     }
 
-    private var unequal: [Finding] {
+    private var unequal: [DiagnosticFinding] {
         let told = members.compactMap { name, settings in
             settings.map { (name: name, values: Dictionary($0.map { ($0.name, $0.value) }) { $1 }) }
         }
@@ -108,8 +108,8 @@ struct SettingsComparison {
             let groups = Dictionary(grouping: told) { $0.values[name] }.values
                 .map { $0.map(\.name).joined(separator: ", ") }
             guard groups.count > 1 else { return nil }
-            return Finding(
-                Self.weighty.contains(name) ? .warning : .note, "settings",
+            return DiagnosticFinding(
+                Self.warningParameters.contains(name) ? .warning : .note, "settings",
                 "\(name) is not the same on all members (\(groups.sorted().joined(separator: " | "))), so it "
                     + "can change after a failover or switchover",
                 remedy:
@@ -119,10 +119,10 @@ struct SettingsComparison {
     }
 }
 
-extension SharedSettingLine {
+extension SharedSettingRow {
     /// This line as an unprivileged user may see it: a value that may be a secret is replaced by a
     /// placeholder.
-    var forEverybody: SharedSettingLine {
-        SecretSettings.contains(key) ? SharedSettingLine(key: key, value: SecretSettings.placeholder) : self
+    var forEverybody: SharedSettingRow {
+        SecretSettings.contains(key) ? SharedSettingRow(key: key, value: SecretSettings.placeholder) : self
     }
 }

@@ -13,11 +13,11 @@ struct SettingsProposal: Codable {
     /// Whether the change sets a `synchronous_mode` in which commits wait for synchronous standbys.
     var isQuorum: Bool
     /// The TLS setting and the access rules to test; nil if an agent of release 0.2 sent the proposal.
-    var tls: TLSTrial?
+    var tls: TLSChangeCheck?
     var leaseMilliseconds: Int64?
 
-    init(_ change: SettingsChange, security: Security? = nil) {
-        tls = TLSTrial(wanted: change.tls, rules: security?.access?.rules)
+    init(_ change: SettingsChange, security: SecurityConfiguration? = nil) {
+        tls = TLSChangeCheck(wanted: change.tls, rules: security?.access?.rules)
         settings = change.set
         reset = change.reset
         leaseMilliseconds = change.leaseMilliseconds
@@ -31,9 +31,9 @@ final class SettingsHandler: PeerService {
     /// How long each member may take to test a change, including the time that its Postgres needs.
     static let timeout = Duration.seconds(8)
 
-    private let inquiries: Inquiries
+    private let inquiries: PostgresQueryService
 
-    init(node: any NodeView, loop: EventLoop, peers: PeerQuestions, inquiries: Inquiries) {
+    init(node: any NodeView, loop: EventLoop, peers: PeerRequestDispatcher, inquiries: PostgresQueryService) {
         self.inquiries = inquiries
         super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.trial) { [unowned self] in test($0, $1) }
@@ -43,12 +43,12 @@ final class SettingsHandler: PeerService {
 
     /// Collects the lines for `matriarch config show`. The cluster-wide settings come first, followed by this
     /// member's values of the other parameters that automatic tuning covers.
-    func lines(for asker: ControlCredentials, _ done: @escaping ([SharedSettingLine]) -> Void) {
+    func lines(for asker: ControlCredentials, _ done: @escaping ([SharedSettingRow]) -> Void) {
         sharedLines(for: asker) { [inquiries] shared in
             inquiries.ownTunedSettings { tuned in
                 let others = (tuned ?? []).filter { setting in !shared.contains { $0.key == setting.name } }
                 let own = others.map { setting in
-                    var line = SharedSettingLine(key: setting.name, value: setting.value)
+                    var line = SharedSettingRow(key: setting.name, value: setting.value)
                     line.origin = setting.origin
                     line.remarks = setting.running.map { ["\($0) until a restart"] }
                     return line
@@ -60,14 +60,14 @@ final class SettingsHandler: PeerService {
 
     /// Collects a line for each committed cluster-wide setting, with remarks about the members that have
     /// another value.
-    private func sharedLines(for asker: ControlCredentials, _ done: @escaping ([SharedSettingLine]) -> Void) {
+    private func sharedLines(for asker: ControlCredentials, _ done: @escaping ([SharedSettingRow]) -> Void) {
         guard node.document?.postgresSettings.isEmpty == false else { return done(ownLines) }
         inquiries.settings { [ownLines] comparison in
             let lines = comparison.shared.map { setting in
-                var line = SharedSettingLine(key: setting.name, value: setting.value)
-                if !asker.mayDoAll { line = line.forEverybody }
+                var line = SharedSettingRow(key: setting.name, value: setting.value)
+                if !asker.mayRunAllCommands { line = line.forEverybody }
                 let remarks =
-                    comparison.departures(from: setting).map { $0.text(showsValue: asker.mayDoAll) }
+                    comparison.departures(from: setting).map { $0.text(showsValue: asker.mayRunAllCommands) }
                     + comparison.silent.map { "not compared with \($0)" }
                 if !remarks.isEmpty { line.remarks = remarks }
                 return line
@@ -76,8 +76,8 @@ final class SettingsHandler: PeerService {
         }
     }
 
-    private var ownLines: [SharedSettingLine] {
-        node.document.map(SharedSettingLine.agentSettings) ?? []
+    private var ownLines: [SharedSettingRow] {
+        node.document.map(SharedSettingRow.agentSettings) ?? []
     }
 
     /// Handles `matriarch config export`. The reply waits until this node's copy of the cluster's state is as
@@ -104,12 +104,12 @@ final class SettingsHandler: PeerService {
 
     /// Tests whether this node's Postgres accepts the proposed settings. The test runs on a background
     /// thread, because Postgres may hang.
-    private func test(_ proposal: SettingsProposal, _ done: @escaping (SettingsTrial) -> Void) {
-        guard node.configuration.nodeKind == .data else { return done(SettingsTrial()) }
+    private func test(_ proposal: SettingsProposal, _ done: @escaping (SettingsTestResult) -> Void) {
+        guard node.configuration.nodeKind == .data else { return done(SettingsTestResult()) }
         if let lease = proposal.leaseMilliseconds,
             let refusal = node.configuration.refusal(ofLease: .milliseconds(lease))
         {
-            var trial = SettingsTrial()
+            var trial = SettingsTestResult()
             trial.refusal = refusal
             return done(trial)
         }
@@ -117,10 +117,10 @@ final class SettingsHandler: PeerService {
         BackgroundJob("settings", on: loop).run {
             instance.trial(
                 of: proposal.settings, reset: proposal.reset, isQuorum: proposal.isQuorum,
-                tls: proposal.tls ?? TLSTrial(), within: Self.timeout - .seconds(2))
+                tls: proposal.tls ?? TLSChangeCheck(), within: Self.timeout - .seconds(2))
         } then: { result in
             do { done(try result.get()) } catch {
-                var trial = SettingsTrial()
+                var trial = SettingsTestResult()
                 trial.refusal = "the settings can't be tested: \(error)"
                 done(trial)
             }
@@ -155,7 +155,7 @@ final class SettingsHandler: PeerService {
     }
 
     private func conclude(
-        _ change: SettingsChange, _ trials: [(member: String, trial: SettingsTrial)], _ silent: [String],
+        _ change: SettingsChange, _ trials: [(member: String, trial: SettingsTestResult)], _ silent: [String],
         isDryRun: Bool, _ done: @escaping (CommandAnswer) -> Void
     ) {
         let given = Set(node.document?.postgresSettings.map(\.name) ?? [])
@@ -203,7 +203,7 @@ final class SettingsHandler: PeerService {
     /// override, because `synchronous_mode` is `quorum` or `quorum_strict`. Returns nil otherwise.
     ///
     /// - Parameter mode: the cluster's `synchronous_mode` before the change.
-    static func overruling(of change: SettingsChange, in mode: Durability.Mode?) -> String? {
+    static func overruling(of change: SettingsChange, in mode: SyncQuorum.Mode?) -> String? {
         guard let level = weakCommitLevel(in: change.set), let mode = change.mode ?? mode,
             mode == .quorum || mode == .quorumStrict
         else { return nil }
@@ -217,7 +217,7 @@ final class SettingsHandler: PeerService {
     /// a weak level is set. The agents override that level whenever replication is synchronous. Returns nil
     /// if the resulting mode is `off`.
     static func commitWarning(
-        of change: SettingsChange, in mode: Durability.Mode, shared: [PostgresSetting]
+        of change: SettingsChange, in mode: SyncQuorum.Mode, shared: [PostgresSetting]
     ) -> String? {
         let touched = change.set.map(\.name) + change.reset
         let kept = change.mode == nil ? [] : shared.filter { !touched.contains($0.name) }
@@ -233,7 +233,7 @@ final class SettingsHandler: PeerService {
     ///
     /// - Parameter given: the names of the Postgres parameters that the cluster already sets.
     static func refusal(
-        to change: SettingsChange, _ trials: [(member: String, trial: SettingsTrial)], given: Set<String>
+        to change: SettingsChange, _ trials: [(member: String, trial: SettingsTestResult)], given: Set<String>
     ) -> CommandAnswer? {
         // A new value needs a test on at least one member, because a bad value could break the configuration
         // files of all members. A reset needs no test, because it is how the operator undoes a bad value.
@@ -258,9 +258,10 @@ final class SettingsHandler: PeerService {
     /// Corrects the lines in which the Raft leader reports a parameter as set on all members. The corrected
     /// line names the members that override the parameter or did not answer.
     private static func qualified(
-        _ lines: [AnswerLine], of change: SettingsChange, _ trials: [(member: String, trial: SettingsTrial)],
+        _ lines: [CommandOutputLine], of change: SettingsChange,
+        _ trials: [(member: String, trial: SettingsTestResult)],
         _ silent: [String]
-    ) -> [AnswerLine] {
+    ) -> [CommandOutputLine] {
         lines.map { line in
             guard let name = change.set.map(\.name).first(where: { line == .set($0) }) else { return line }
             let without = trials.filter { $0.trial.overruled.contains(name) }.map(\.member) + silent
@@ -272,8 +273,8 @@ final class SettingsHandler: PeerService {
     }
 
     private static func remarks(
-        on trials: [(member: String, trial: SettingsTrial)], _ silent: [String]
-    ) -> [AnswerLine] {
+        on trials: [(member: String, trial: SettingsTestResult)], _ silent: [String]
+    ) -> [CommandOutputLine] {
         let waiting = Set(trials.flatMap(\.trial.needRestart)).sorted().joined(separator: ", ")
         let restart =
             "\(waiting): the new value takes effect only after a restart (`matriarch restart --rolling`)"
@@ -294,6 +295,6 @@ final class SettingsHandler: PeerService {
                     + "away gets saved changes automatically when it is back"
             )
         }
-        return (waiting.isEmpty ? [] : [.plain(restart)]) + warnings.map(AnswerLine.warning)
+        return (waiting.isEmpty ? [] : [.plain(restart)]) + warnings.map(CommandOutputLine.warning)
     }
 }

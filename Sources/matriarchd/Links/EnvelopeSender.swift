@@ -3,13 +3,13 @@ import Peers
 import Platform
 import Supervision
 
-/// Encodes messages (`Envelope`) and sends them to other agents.
+/// Encodes messages (`PeerMessage`) and sends them to other agents.
 final class EnvelopeSender {
     private let node: any NodeView
     private let network: PeerNetwork
     /// The last message and its encoding. The same heartbeat goes to every peer, so this cache saves encoding
     /// it again for each.
-    private var lastSent: (envelope: Envelope, frame: [UInt8])?
+    private var lastSent: (envelope: PeerMessage, frame: [UInt8])?
     /// The last heartbeat or vote request for each peer in `network.urgentPeers`, by peer name. These are the
     /// voters, while the leader's lease is running out. The message is resent as soon as the peer reconnects,
     /// so that the peer need not wait for the next one.
@@ -25,9 +25,9 @@ final class EnvelopeSender {
         network.send(frame, to: .name(peer))
     }
 
-    func send(_ envelope: Envelope, to destination: Destination) {
+    func send(_ envelope: PeerMessage, to destination: MessageDestination) {
         var envelope = envelope
-        envelope.life = node.life
+        envelope.life = node.stateSequence
         if lastSent?.envelope != envelope {
             do { lastSent = (envelope, try EnvelopeCodec.encode(envelope)) } catch {
                 Log.error("a message to a peer can't be sent: \(error)")

@@ -38,7 +38,7 @@ protocol PeerText: SendableMetatype {
 }
 
 extension String: PeerText { var text: String { self } }
-extension SessionOrder: PeerText {}
+extension ProxySessionCommand: PeerText {}
 
 /// A `PeerRequest` without its generic parameters, so that all requests can be listed in one array.
 protocol AnyPeerRequest: Sendable {
@@ -52,40 +52,44 @@ enum PeerRequests {
     /// Requests the peer's wall-clock time. The peer answers immediately, so the request takes only the
     /// network round trip.
     static let clock = PeerRequest<String, ClockReading>(text: "clock")
-    static let findings = PeerRequest<String, [Finding]>(text: "findings")
+    static let findings = PeerRequest<String, [DiagnosticFinding]>(text: "findings")
     /// Requests the results of the peer's checks. The question says whether the peer must first run its
     /// readiness probe.
     static let checks = PeerRequest<String, [MemberCheck]>(text: "checks")
     /// Asks whether the peer's Postgres accepts the proposed settings.
-    static let trial = PeerRequest<SettingsProposal, SettingsTrial>("trial")
+    static let trial = PeerRequest<SettingsProposal, SettingsTestResult>("trial")
     /// Requests the configuration parameters of the peer's Postgres.
     static let settings = PeerRequest<String, [MemberSetting]?>(text: "settings")
     /// Asks the primary which unlogged relations a switchover would empty.
     static let unlogged = PeerRequest<String, [String]?>(text: "unlogged")
     /// Asks whether the peer's Postgres accepts the proposed access rules (pg_hba.conf).
-    static let access = PeerRequest<AccessPolicy, AccessTrial>("access")
+    static let access = PeerRequest<AccessPolicy, AccessRulesTestResult>("access")
     /// Requests one page of the backends of the peer's Postgres, or of the clients of the peer's proxy.
-    static let sessions = PeerRequest<String, SessionPage>(text: "sessions")
+    static let sessions = PeerRequest<String, SessionListPage>(text: "sessions")
     /// Sends the peer's proxy a command about the client sessions that it moves to a new primary. The answer
     /// is nil if the proxy does not respond.
-    static let keptSessions = PeerRequest<SessionOrder, SessionTally?>(text: "kept-sessions")
-    static let accounts = PeerRequest<AccountHandler.Step, AccountProgress>(text: "accounts")
-    static let repository = PeerRequest<RepositoryTrial, RepositoryTrial.Outcome>("repository")
-    static let backup = PeerRequest<BackupHandler.Question, BackupProgress?>(text: "backup")
+    static let keptSessions = PeerRequest<ProxySessionCommand, SessionTally?>(text: "kept-sessions")
+    static let accounts = PeerRequest<AccountHandler.AccountRequestStep, AccountRequestReply>(
+        text: "accounts")
+    static let repository = PeerRequest<RepositoryAccessTest, RepositoryAccessTest.Outcome>("repository")
+    static let backup = PeerRequest<BackupHandler.BackupPeerQuestion, BackupProgress?>(text: "backup")
     /// Starts a restore test on the peer. Repeating the request with the same ticket returns the test's
     /// progress.
-    static let verify = PeerRequest<VerifyHandler.Ticket, VerifyNews>(text: "verify")
+    static let verify = PeerRequest<VerifyHandler.RestoreTestTicket, RestoreTestProgress>(text: "verify")
     /// Asks the primary to archive its newest WAL, in preparation for a restore.
-    static let restore = PeerRequest<String, RestoreHandler.Answer>(text: "restore")
+    static let restore = PeerRequest<String, RestoreHandler.RestorePointReply>(text: "restore")
     /// Starts the peer's checks for a major upgrade. Repeating the same request returns the result once it is
     /// ready.
-    static let upgradeCheck = PeerRequest<UpgradeHandler.Request, UpgradeHandler.Answer>("upgrade-check")
+    static let upgradeCheck = PeerRequest<
+        UpgradeHandler.UpgradeCheckRequest, UpgradeHandler.UpgradeCheckReply
+    >("upgrade-check")
     /// Requests one chunk of the upgraded catalog files that the primary has packed for the standbys during a
     /// major upgrade.
-    static let upgradeFile = PeerRequest<CatalogArchivePiece, CatalogArchiveLink.Answer>("upgrade-file")
+    static let upgradeFile = PeerRequest<CatalogArchivePiece, CatalogArchiveLink.CatalogChunkReply>(
+        "upgrade-file")
     /// Asks the standby that was kept on the old version during a major upgrade whether its Postgres could
     /// start after a rollback.
-    static let rollback = PeerRequest<String, SettingsTrial>(text: "rollback")
+    static let rollback = PeerRequest<String, SettingsTestResult>(text: "rollback")
 
     static let all: [any AnyPeerRequest] = [
         events, clock, findings, checks, trial, settings, unlogged, access, sessions, accounts, repository,

@@ -3,12 +3,12 @@ import Platform
 import Postgres
 import Supervision
 
-/// Maintains the file of private keys and certificates (`SessionKeys`) that this node's proxy needs to
+/// Maintains the file of private keys and certificates (`ProxyTLSKeysFile`) that this node's proxy needs to
 /// terminate TLS. The file is removed while the proxy does not terminate TLS.
 final class ProxyKeyWriter {
     /// The inputs that determine the key file's content, apart from the operator's own certificate files:
     /// whether the proxy terminates TLS, and the revisions of the cluster's security settings.
-    private struct Version: Equatable {
+    private struct KeyFileInputs: Equatable {
         let isOn: Bool
         let committed: Int?
         let accepted: Int?
@@ -21,11 +21,11 @@ final class ProxyKeyWriter {
 
     private let node: any NodeView
     private let loop: EventLoop
-    private var newest: (document: ClusterDocument, accepted: Security?)?
-    private var replaced: [(security: Security, until: Deadline)] = []
+    private var newest: (document: ClusterDocument, accepted: SecurityConfiguration?)?
+    private var replaced: [(security: SecurityConfiguration, until: Deadline)] = []
     /// The inputs of the most recent write; nil if the file must be written even though the inputs are
     /// unchanged.
-    private var written: Version?
+    private var written: KeyFileInputs?
     private var isWriting = false
     private var waiting: [() -> Void] = []
     private var failure: String?
@@ -38,7 +38,7 @@ final class ProxyKeyWriter {
     ///
     /// - Parameter accepted: the newest security settings that this node has received from the Raft leader,
     ///   whether or not they are committed.
-    func follow(_ document: ClusterDocument?, accepted: Security?) {
+    func follow(_ document: ClusterDocument?, accepted: SecurityConfiguration?) {
         guard let document else { return }
         if let before = newest?.document.security, before.revision != document.security?.revision {
             replaced = replaced.filter { !$0.until.isPast } + [(before, .after(Self.ruleGrace))]
@@ -58,17 +58,17 @@ final class ProxyKeyWriter {
     private func writeIfOutdated() {
         guard !isWriting, let (document, accepted) = newest else { return }
         let isOn = document.keepsSessions || document.terminatesTLS
-        let wanted = Version(
+        let wanted = KeyFileInputs(
             isOn: isOn, committed: isOn ? document.security?.revision : nil,
             accepted: isOn ? accepted?.revision : nil)
         guard wanted != written else { return }
         (written, isWriting) = (wanted, true)
         let (instance, served) = (node.configuration.postgresInstance, exchange(&waiting, with: []))
-        let keys = SessionKeys(
+        let keys = ProxyTLSKeysFile(
             instance, document: document, accepted: accepted,
             replaced: replaced.filter { !$0.until.isPast }.map(\.security), member: node.me.name)
         BackgroundJob("session-keys", on: loop).run {
-            try isOn ? keys.write() : SessionKeys.remove(of: instance)
+            try isOn ? keys.write() : ProxyTLSKeysFile.remove(of: instance)
         } then: { [weak self] result in
             let text = result.map { _ in String?.none }.get {
                 "the proxy may be unable to terminate TLS or to keep TLS sessions, because its file of "

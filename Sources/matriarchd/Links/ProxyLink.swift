@@ -22,8 +22,8 @@ final class ProxyLink {
     private var document: ClusterDocument?
     private var peerProxies: [(host: String, port: Int)]?
     private let resolver: Resolver
-    private let pooler: Pooler?
-    private var client: ProxyClient?
+    private let pooler: PgBouncerControl?
+    private var client: ProxyControlClient?
     private var isLeaving = false
     /// Whether the agent has already replaced an outdated proxy. It does so only once, because systemd may
     /// start every new proxy with settings that differ from the agent's.
@@ -45,13 +45,13 @@ final class ProxyLink {
     /// The timer that detects a hanging proxy. It runs while a request for the proxy's state is unanswered.
     private var silence: TimerID?
     private static let hangSeconds = 10
-    var hops: HopPlanner?
+    var hops: ClientAddressForwarding?
     /// The handler for the proxy's questions about the primary.
     var onQuestion: ((ProxyQuestion, _ answer: @escaping (ProxyAnswer) -> Void) -> Void)?
 
     init(
         loop: EventLoop, sidecar: Sidecar, runtime: String, cluster: String, lease: Duration,
-        resolver: Resolver, pooler: Pooler?
+        resolver: Resolver, pooler: PgBouncerControl?
     ) {
         self.pooler = pooler
         self.loop = loop
@@ -63,7 +63,7 @@ final class ProxyLink {
     }
 
     func start() {
-        client = ProxyClient(
+        client = ProxyControlClient(
             loop: loop, runtimeDirectory: runtime, session: UInt64(BootClock.now().nanoseconds),
             cluster: cluster,
             question: { [weak self] question, answer in self?.onQuestion?(question, answer) }
@@ -190,8 +190,8 @@ final class ProxyLink {
 
     private func order(_ route: Route, for purpose: ProxyPurpose) -> ProxyDirective? {
         switch route {
-        case .hold(_, .upgrade): return .hold(reason: StandingHold.patient.rawValue)
-        case .hold(_, .standbyCluster): return .hold(reason: StandingHold.lasting.rawValue)
+        case .hold(_, .upgrade): return .hold(reason: SpecialHoldReason.patient.rawValue)
+        case .hold(_, .standbyCluster): return .hold(reason: SpecialHoldReason.lasting.rawValue)
         case .hold(let reason, _): return .hold(reason: reason)
         case .primary(let epoch, let host, let port, let validUntil):
             return self.order(epoch, host, port, validUntil, cutAt: validUntil + grace(for: purpose))
@@ -214,7 +214,7 @@ final class ProxyLink {
         route.keepsSessions = document?.keepsSessions == true
         (route.terminatesTLS, route.isDraining) = (document?.terminatesTLS == true, isDraining)
         if let security = document?.security {
-            route.rotations = Rotations(
+            route.rotations = CredentialRotationCounts(
                 secret: security.rotatedAt, password: security.operatorPasswordRevision)
         }
         hops?.complete(&route, host: host, port: port, standby: target.isStandby ? standby : nil)

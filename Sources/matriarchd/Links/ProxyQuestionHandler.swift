@@ -22,7 +22,7 @@ final class ProxyQuestionHandler: PeerService {
     private var usualCommit = Duration.zero
 
     init(
-        node: any NodeView, loop: EventLoop, peers: PeerQuestions, clients: ClientFinder,
+        node: any NodeView, loop: EventLoop, peers: PeerRequestDispatcher, clients: ClientFinder,
         writeProbe: WriteProbe, keys: ProxyKeyWriter
     ) {
         self.keys = keys
@@ -75,7 +75,7 @@ final class ProxyQuestionHandler: PeerService {
             // session code itself detects whether this primary has crashed since.
             let end = since == question.epoch ? .max : document.historyEnd(of: since)?.bytes
             clients.findVerifier(of: role) { keys in
-                answer(.admission(historyEnd: end, verifier: keys.flatMap { Verifier($0) }))
+                answer(.admission(historyEnd: end, verifier: keys.flatMap { SCRAMVerifier($0) }))
             }
         case .barrier(let groups, let arrived):
             barrier.pass(question.epoch, expecting: groups, with: arrived) { answer(.passed(isInTime: $0)) }

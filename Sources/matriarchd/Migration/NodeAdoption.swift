@@ -31,7 +31,7 @@ struct NodeAdoption {
                 ]), true
             )
         }
-        if CopyAdoption.isCopy(directory) {
+        if DataDirectoryCopyAdoption.isCopy(directory) {
             do { return (AdoptionReport(lines: try adoptCopy()), false) } catch {
                 return (AdoptionReport(obstacles: ["\(error)"]), !bootstraps)
             }
@@ -57,8 +57,8 @@ struct NodeAdoption {
     private static let bootstrapNote = "now start matriarchd: it creates the cluster from this data"
     private static let joinNote = "now start matriarchd: it joins the cluster with this data"
 
-    private var terms: AdoptionTerms {
-        var terms = AdoptionTerms()
+    private var terms: AdoptionNodeSettings {
+        var terms = AdoptionNodeSettings()
         (terms.lease, terms.wantsTLS) = (configuration.leaseDuration, configuration.tls == .on)
         terms.synchronousMode = configuration.synchronousMode.rawValue
         terms.mayShareMachine = configuration.mayShareMachine
@@ -94,7 +94,8 @@ struct NodeAdoption {
                     + "adopt the primary's data directory on the primary's node. Then, on this node, "
                     + "set peers and leave bootstrap_expect out")
         } else if let own = adoption.systemIdentifier,
-            let theirs = PeerSystem(configuration: configuration).identifier, theirs != String(own)
+            let theirs = PeerSystemIdentifierLookup(configuration: configuration).identifier,
+            theirs != String(own)
         {
             found.append(
                 "\(directory) belongs to another system (its system identifier is \(own), the cluster's "
@@ -129,7 +130,7 @@ struct NodeAdoption {
         let instance = configuration.postgresInstance
         try configuration.checkBootstrapsAlone()
         let state = try CopiedState.find(in: configuration.stateDirectory)
-        let adoption = CopyAdoption(of: directory, by: instance)
+        let adoption = DataDirectoryCopyAdoption(of: directory, by: instance)
         let origin = try adoption.check()
         if let state { try check(state, origin) }
         if state != nil || !origin.isRecoveredByHand {
@@ -145,17 +146,17 @@ struct NodeAdoption {
         }
     }
 
-    private func check(_ state: CopiedState, _ origin: CopyOrigin) throws(StartError) {
+    private func check(_ state: CopiedState, _ origin: DataCopyOrigin) throws(StartError) {
         guard let identifier = state.document?.systemIdentifier else { return }
         guard identifier == origin.systemIdentifier else { return try configuration.checkNeverRan() }
-        guard state.isTorn else { return }
+        guard state.isInconsistent else { return }
         throw StartError(
             "this copy of the data directory was taken while the member was being cloned or rewound "
                 + "(according to \(state.path)): adopt another copy"
         )
     }
 
-    private func checkPeers(_ origin: CopyOrigin, _ document: ClusterDocument?) throws(StartError) {
+    private func checkPeers(_ origin: DataCopyOrigin, _ document: ClusterDocument?) throws(StartError) {
         let members = origin.addresses.union(document?.members.map(\.address) ?? [])
         let known = configuration.peers.map(\.host).filter(members.contains)
         guard !known.isEmpty else { return }
@@ -166,7 +167,7 @@ struct NodeAdoption {
         )
     }
 
-    private func checkSecret(_ origin: CopyOrigin, _ state: CopiedState?) throws {
+    private func checkSecret(_ origin: DataCopyOrigin, _ state: CopiedState?) throws {
         let path = configuration.clusterSecretPath
         // A secret file in a copied state directory needs no check, because `setAside` moves it away with the
         // rest of that state.
@@ -181,7 +182,7 @@ struct NodeAdoption {
                 + "the new cluster")
     }
 
-    private func setAside(_ state: CopiedState, _ origin: CopyOrigin) throws -> [String] {
+    private func setAside(_ state: CopiedState, _ origin: DataCopyOrigin) throws -> [String] {
         let named = [
             configuration.clusterSecretFile, configuration.operatorPasswordFile,
             configuration.tlsCertificateFile, configuration.tlsKeyFile, configuration.tlsCAFile,
@@ -197,7 +198,7 @@ struct NodeAdoption {
 
     /// Creates a new cluster secret at the default path if this node needs one. Returns notes for the
     /// operator about the secret or the CA.
-    private func secretNotes(_ origin: CopyOrigin) throws -> [String] {
+    private func secretNotes(_ origin: DataCopyOrigin) throws -> [String] {
         let path = configuration.clusterSecretPath
         if configuration.tlsCAFile != nil {
             return [

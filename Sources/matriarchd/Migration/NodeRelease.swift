@@ -36,24 +36,24 @@ struct NodeRelease {
         return member
     }
 
-    /// Begins the release by writing the marker file (`ReleaseMark`). From then on the node counts as
+    /// Begins the release by writing the marker file (`ReleaseMarkerFile`). From then on the node counts as
     /// released, even if a later step fails.
     func begin(_ document: ClusterDocument) throws {
         try instance.forgetRelease()
-        let kept = member(of: document).map { ReleasedData($0).unusedKeepingPlace }
-        try ReleaseMark(document: document, kept: kept).write(configuration)
+        let kept = member(of: document).map { DataDirectoryRelease($0).unusedSavedFilesDirectory }
+        try ReleaseMarkerFile(document: document, kept: kept).write(configuration)
     }
 
     /// Performs the remaining steps of a release that `begin` has started.
     ///
     /// - Returns: lines for the operator, with notes and the commands to run next.
     func finish() throws -> [String] {
-        guard var mark = try ReleaseMark.read(configuration) else {
+        guard var mark = try ReleaseMarkerFile.read(configuration) else {
             return try ["\(configuration.nodeName) is released"] + instance.releaseNotes()
         }
         if let document = mark.document {
             try endSidecars()
-            mark = ReleaseMark(lines: try makePlain(document, keepingIn: mark.kept))
+            mark = ReleaseMarkerFile(lines: try makePlain(document, keepingIn: mark.kept))
             try mark.write(configuration)
         }
         try setStateAside()
@@ -71,12 +71,12 @@ struct NodeRelease {
                     + "that directory"
             )
         }
-        let notes = try ReleasedData(member).run(keepingIn: kept)
+        let notes = try DataDirectoryRelease(member).run(keepingIn: kept)
         let words = [
             instance.binDirectory + "/pg_ctl", instance.dataDirectory, instance.dataDirectory + ".log",
         ]
         .map(\.shellWord)
-        let start = "  sudo -u \(OwnUser.name) \(words[0]) -D \(words[1]) -l \(words[2]) start"
+        let start = "  sudo -u \(CurrentUser.name) \(words[0]) -D \(words[1]) -l \(words[2]) start"
         let passwords =
             "The passwords of \(document.credentials.operatorRole) and "
             + "\(document.credentials.replicationRole) are in \(configuration.stateDirectory)"
@@ -106,7 +106,7 @@ struct NodeRelease {
     // MARK: guard and proxy
 
     var guardProcess: ProcessTable.Entry? {
-        Self.listener(GuardProgram.socketPath(runtimeDirectory: configuration.runtimeDirectory))
+        Self.listener(GuardLaunchCommand.socketPath(runtimeDirectory: configuration.runtimeDirectory))
     }
 
     /// Terminates the proxy and the guard. systemd restarts both, but they then find the release's marker
@@ -131,7 +131,7 @@ struct NodeRelease {
     /// The error message of an agent that refuses to start on a released node. It says how to put the node
     /// under Matriarch's control again.
     var refusal: String {
-        let mark = ReleaseMark.path(configuration)
+        let mark = ReleaseMarkerFile.path(configuration)
         let data = instance.dataDirectory.shellWord
         let way =
             instance.hasData
@@ -145,7 +145,7 @@ struct NodeRelease {
     func forget() throws {
         guard configuration.stateSlots.isEmpty, instance.hasAdoptedData else { return }
         try instance.forgetRelease()
-        let mark = ReleaseMark.path(configuration)
+        let mark = ReleaseMarkerFile.path(configuration)
         if Files.exists(mark) { try Files.removeDurably(mark) }
     }
 }

@@ -17,11 +17,12 @@ struct ReleaseProgram {
     let modifiers: Set<AgentArguments.Modifier>
 
     func run() -> ExitCode {
-        do { return try lockAndRelease() } catch let held as FileLock.Held {
-            StandardOutput.complain("matriarchd: a running agent is using the state directory (\(held))\n")
+        do { return try lockAndRelease() } catch let held as FileLock.AlreadyLockedError {
+            StandardOutput.writeToStandardError(
+                "matriarchd: a running agent is using the state directory (\(held))\n")
             return .tryAgain
         } catch {
-            StandardOutput.complain("matriarchd: \(error)\n")
+            StandardOutput.writeToStandardError("matriarchd: \(error)\n")
             return .refused
         }
     }
@@ -33,7 +34,7 @@ struct ReleaseProgram {
         let owners = [directory, configuration.dataDirectory].compactMap { try? Files.owner(of: $0).uid }
         let isShutOut = access(directory, R_OK) != 0 && errno == EACCES
         guard geteuid() != 0, !isShutOut, owners.allSatisfy({ $0 == geteuid() }) else {
-            StandardOutput.complain(
+            StandardOutput.writeToStandardError(
                 "matriarchd: run `matriarch release` as root or as the owner of \(directory)\n")
             return .notPermitted
         }
@@ -45,7 +46,7 @@ struct ReleaseProgram {
         let (release, isCheck) = (NodeRelease(configuration: configuration), modifiers.contains(.check))
         if configuration.isReleased {
             guard isCheck else { return output(try release.finish()) }
-            let isDone = try ReleaseMark.read(configuration)?.document == nil
+            let isDone = try ReleaseMarkerFile.read(configuration)?.document == nil
             let rest =
                 " already, but its conversion to plain Postgres is not finished yet. To finish it, run "
                 + "`matriarch release` on this node without --dry-run"
@@ -59,7 +60,7 @@ struct ReleaseProgram {
         if isCheck { return output(plan) }
         guard document.isReleased || modifiers.contains(.yes) else {
             _ = output(plan)
-            StandardOutput.complain("matriarchd: nothing was changed: add --yes to confirm\n")
+            StandardOutput.writeToStandardError("matriarchd: nothing was changed: add --yes to confirm\n")
             return .usage
         }
         try release.begin(document)
@@ -81,8 +82,9 @@ struct ReleaseProgram {
                     + "\(configuration.dataDirectory). Stop that server, then run this command again"
             )
         }
-        let warnings = document.isReleased ? [] : try ReleaseByHand(member, state).check()
-        return try ["\(configuration.nodeName) becomes \(member.role)"] + ReleasedData(member).preview()
+        let warnings = document.isReleased ? [] : try ManualReleaseCheck(member, state).check()
+        return try ["\(configuration.nodeName) becomes \(member.role)"]
+            + DataDirectoryRelease(member).preview()
             + warnings
     }
 

@@ -6,9 +6,9 @@ import Postgres
 import Proxy
 import Supervision
 
-extension LoggedEvent: ShownEvent {}
+extension LoggedEvent: DisplayableEvent {}
 
-extension HTTPReport.ProxyFigures {
+extension AgentStateSnapshot.ProxyMetricValues {
     fileprivate init(_ state: ProxyState) {
         self.init(
             sessions: state.sessions, held: state.held, accepted: state.accepted, cut: state.cut,
@@ -19,21 +19,21 @@ extension HTTPReport.ProxyFigures {
     }
 }
 
-/// Publishes the node's state as an immutable `HTTPReport`. The HTTP server answers health checks, status
+/// Publishes the node's state as an immutable `AgentStateSnapshot`. The HTTP server answers health checks, status
 /// requests and the web status page from the latest report.
 final class StatusPublisher {
-    /// The maximum number of reports per lease duration. A change of the values in `Outline` is published
+    /// The maximum number of reports per lease duration. A change of the values in `StatusFingerprint` is published
     /// immediately, regardless of this limit.
     private static let partsOfLease: Int64 = 10
     private static let eventLimit = 200
 
-    let published: Published<HTTPReport>
+    let published: SharedValue<AgentStateSnapshot>
     private let readyLag: UInt64
     private var last = Instant.zero
-    private var lastOutline: Outline?
+    private var lastOutline: StatusFingerprint?
     private var lastNotice = ""
-    private var takeovers = Takeovers()
-    private var probes: HTTPReport.ProbeSilence?
+    private var takeovers = TakeoverMetrics()
+    private var probes: AgentStateSnapshot.UnansweredProbeSeconds?
     /// The proxy's last reported state; nil while there is no proxy.
     var proxy: ProxyState?
     /// The progress of copying a data directory to this node; nil while no clone is running.
@@ -41,27 +41,27 @@ final class StatusPublisher {
     private var events: [LoggedEvent] = []
     /// The other members' events, as they were last fetched.
     private var heard: [LoggedEvent] = []
-    private var shown: [any ShownEvent] = []
-    private var news: @Sendable () -> [any ShownEvent] = { [] }
+    private var shown: [any DisplayableEvent] = []
+    private var news: @Sendable () -> [any DisplayableEvent] = { [] }
     /// A callback that the HTTP server calls, on any thread, while somebody views the web status page.
-    var onLook: (@Sendable () -> Void)?
+    var onPageViewed: (@Sendable () -> Void)?
     /// A callback that is called once, when the starting agent knows enough to answer health checks
     /// correctly.
     var onInformed: (() -> Void)?
-    private var inherited: (handover: Handover, at: Instant)?
+    private var inherited: (handover: AgentReexecState, at: Instant)?
     private let port: UInt16
-    private let manager: ServiceManager
+    private let manager: SystemdNotifier
 
-    init(initial: StatusReport, readyLag: UInt64, port: UInt16, manager: ServiceManager) {
+    init(initial: StatusReport, readyLag: UInt64, port: UInt16, manager: SystemdNotifier) {
         self.port = port
         self.manager = manager
-        published = Published(HTTPReport(status: initial))
+        published = SharedValue(AgentStateSnapshot(status: initial))
         self.readyLag = readyLag
     }
 
     func publish(_ node: Node, at now: Instant) {
         let lease = node.document?.lease ?? node.settings.lease
-        let outline = Outline(node)
+        let outline = StatusFingerprint(node)
         let interval = lease / StatusPublisher.partsOfLease
         guard outline != lastOutline || onInformed != nil || now - last >= interval else { return }
         last = now
@@ -84,7 +84,7 @@ final class StatusPublisher {
 
     /// Stores the replication lag that the previous agent passed on when it re-executed itself. That value is
     /// reported for at most one lease duration, until the current lag is known.
-    func inherit(_ handover: Handover) { inherited = (handover, BootClock.now()) }
+    func inherit(_ handover: AgentReexecState) { inherited = (handover, BootClock.now()) }
 
     /// Updates the takeover metrics if `event` records that this node has begun to accept writes.
     func note(_ event: EventRecord) {
@@ -98,21 +98,21 @@ final class StatusPublisher {
     func show(_ newest: [LoggedEvent]) {
         events = newest.suffix(StatusPublisher.eventLimit)
         shown = events
-        tellNews()
+        updateHistory()
     }
 
     /// Stores the other members' events from `all`, and updates the event history in the published report.
     func hear(_ all: [LoggedEvent]) {
         let me = published.value.status.node
         heard = all.filter { $0.node != me }.suffix(StatusPublisher.eventLimit)
-        tellNews()
-        published.value.news = news
+        updateHistory()
+        published.value.clusterEvents = news
     }
 
     /// Prepares the event history for the status page. The history is merged and summarized only when it is
     /// first read, because that takes milliseconds, which would slow a failover down at each of its events.
-    private func tellNews() {
-        let folded = Published<[any ShownEvent]?>(nil)
+    private func updateHistory() {
+        let folded = SharedValue<[any DisplayableEvent]?>(nil)
         news = { [histories = [events, heard]] in
             if let known = folded.value { return known }
             let news = HistoryEntry.folded(LoggedEvent.merged(histories)).map(StatusPublisher.event)
@@ -132,20 +132,20 @@ final class StatusPublisher {
     }
 
     func note(_ health: HealthReport) {
-        probes = HTTPReport.ProbeSilence(
+        probes = AgentStateSnapshot.UnansweredProbeSeconds(
             session: Double(health.connectionSilence.milliseconds) / 1000,
             disk: Double(health.storageSilence.milliseconds) / 1000)
     }
 
     /// The values whose change triggers an immediate report. They are cheap enough to read after every event
     /// that the node handles.
-    private struct Outline: Hashable {
+    private struct StatusFingerprint: Hashable {
         var primary: MemberID?
         var isWritable: Bool
         var leader: MemberID?
         var term: Term
         var version: Version?
-        var decision: Decision
+        var decision: RuleDecision
         var isStreaming: Bool
 
         init(_ node: Node) {
@@ -159,8 +159,8 @@ final class StatusPublisher {
         }
     }
 
-    private func report(_ node: Node, _ status: StatusReport, _ now: Instant) -> HTTPReport {
-        var report = HTTPReport(status: StatusPublisher.dated(status))
+    private func report(_ node: Node, _ status: StatusReport, _ now: Instant) -> AgentStateSnapshot {
+        var report = AgentStateSnapshot(status: StatusPublisher.dated(status))
         let mine = status.members.first { $0.name == status.node }
         let lease = node.document?.lease ?? node.settings.lease
         report.writableUntil = node.writableUntil ?? .distantPast
@@ -185,7 +185,7 @@ final class StatusPublisher {
         let leaseLeft = status.primary == status.node ? status.leaseLeftMilliseconds : nil
         report.leaseUntil = leaseLeft.map { now + .milliseconds($0) } ?? .distantPast
         report.probes = probes
-        report.proxy = proxy.map(HTTPReport.ProxyFigures.init)
+        report.proxy = proxy.map(AgentStateSnapshot.ProxyMetricValues.init)
         report.copied = copied.map { ($0.bytes, $0.total) }
         (report.takeovers, report.renewalGaps) = (takeovers, node.renewalGaps)
         report.explain = { node.explanation(at: now) }
@@ -194,8 +194,8 @@ final class StatusPublisher {
         }
         report.leaseSeconds = Double(lease.milliseconds) / 1000
         report.events = shown
-        report.news = news
-        report.onLook = onLook
+        report.clusterEvents = news
+        report.onPageRequest = onPageViewed
         report.port = port
         report.reason = status.reason
         return report
@@ -215,7 +215,7 @@ final class StatusPublisher {
     /// Returns whether commits wait for this node as a synchronous standby: not at all, as one of several
     /// candidates, or always. While the set of synchronous standbys is changing, the result is what holds for
     /// both the old and the new set.
-    private static func copy(of node: Node) -> HTTPReport.Copy {
+    private static func copy(of node: Node) -> AgentStateSnapshot.SyncStandbyRole {
         guard let durability = node.document?.durability, durability.isQuorum,
             durability.counts(node.settings.member.id)
         else { return .uncounted }

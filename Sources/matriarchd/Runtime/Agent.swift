@@ -18,24 +18,24 @@ final class Agent {
     let journal: EventJournal
     let publisher: StatusPublisher
     let network: PeerNetwork
-    let guardKeeper: GuardKeeper
+    let guardKeeper: GuardSupervisor
     let proxyLink: ProxyLink?
     let executor: PostgresExecutor
     let poller: PostgresPoller
     let writeProbe: WriteProbe
-    let places: LSNWatch
+    let lsnWatch: LSNWatch
     let certificates: CertificateWatch?
     let health: HealthWatch
-    let sampling: Sampling
-    let helpers: Helpers
+    let sampling: MetricsSampler
+    let helpers: AgentComponents
     private let credentialFiles: CredentialFiles
     /// Applies rotations of the cluster secret; nil on a node that authenticates only by certificates.
-    private let secrets: SecretKeeper?
+    private let secrets: SecretRotationApplier?
     private let hooks: Hooks
     private let alarmFile: AlarmFile
     let states: StateWriter
     private let directory: StateDirectory
-    private var differences: LocalDifferences
+    private var differences: LocalSettingDifferences
     private var comparedVersion: Version?
     private var waiting: [NodeEvent] = []
     private var isStepping = false
@@ -50,8 +50,8 @@ final class Agent {
 
     init(
         loop: EventLoop, configuration: Configuration, journal: EventJournal, publisher: StatusPublisher,
-        network: PeerNetwork, guardKeeper: GuardKeeper, proxyLink: ProxyLink?, executor: PostgresExecutor,
-        poller: PostgresPoller, writeProbe: WriteProbe, health: HealthWatch, sampling: Sampling,
+        network: PeerNetwork, guardKeeper: GuardSupervisor, proxyLink: ProxyLink?, executor: PostgresExecutor,
+        poller: PostgresPoller, writeProbe: WriteProbe, health: HealthWatch, sampling: MetricsSampler,
         clients: ClientFinder, places: LSNWatch, certificates: CertificateWatch?, secret: ClusterSecret?,
         hooks: Hooks, states: StateWriter, directory: StateDirectory, node: Node
     ) throws {
@@ -65,7 +65,7 @@ final class Agent {
         self.executor = executor
         self.poller = poller
         self.writeProbe = writeProbe
-        self.places = places
+        self.lsnWatch = places
         self.certificates = certificates
         self.health = health
         self.sampling = sampling
@@ -75,16 +75,16 @@ final class Agent {
         alarmFile = try AlarmFile(directory: directory.path, loop: loop)
         local.node.inherit(alarmFile.read())
         credentialFiles = CredentialFiles(configuration, loop: loop)
-        differences = LocalDifferences(
+        differences = LocalSettingDifferences(
             configuration, node.settings.credentials,
             isReplicationRotated: credentialFiles.wasReplicationRotated())
         secrets = try secret.map { secret in
             let files = SecretFiles(configuration)
-            return SecretKeeper(
+            return SecretRotationApplier(
                 secret: secret, first: try ClusterSecret.load(files.configured), files: files,
                 network: network, loop: loop)
         }
-        helpers = try Helpers(
+        helpers = try AgentComponents(
             node: local, loop: loop, network: network, journal: journal, clients: clients,
             writeProbe: writeProbe)
         connectParts()
@@ -92,7 +92,7 @@ final class Agent {
 
     private func connectParts() {
         proxyLink?.onQuestion = { [unowned handler = helpers.proxyHandler] in handler.ask($0, $1) }
-        proxyLink?.hops = HopPlanner(node: local, proxies: helpers.peerProxies) { [local] in
+        proxyLink?.hops = ClientAddressForwarding(node: local, proxies: helpers.peerProxies) { [local] in
             local.node.linkSecurity
         }
         network.delegate = self
@@ -111,7 +111,7 @@ final class Agent {
         health.readiness.plan = { [local] in local.node.readinessPlan }
         if local.configuration.nodeKind == .data { helpers.checks.watch = health.readiness }
         executor.catalogArchives = helpers.upgrade.catalogArchives.fetch
-        executor.listenerMark = SessionOrder.listenerMark
+        executor.listenerMark = ProxySessionCommand.listenerMark
         secrets?.follow(local.node.linkSecurity, committed: local.document)
         publisher.show(journal.newest)
     }
@@ -147,12 +147,12 @@ final class Agent {
         secrets?.follow(node.linkSecurity, committed: node.document)
         network.urgentPeers = node.urgentVoters.map(\.name)
         writeProbe.thread.want(node.wantsWriteProbe || helpers.proxyHandler.wantsProbeInDrain)
-        poller.lookClosely(node.wantsCloseLook)
+        poller.setFastPolling(node.wantsFrequentPolling)
         poller.note(isQuorum: node.document?.durability.isQuorum == true)
         poller.note(expectsSwitchover: node.document?.switchover != nil)
         health.want(node.wantsHealthProbes)
         let standby = node.standbyForReads(within: local.configuration.proxyReadonlyMaximumLag)
-        proxyLink?.routeReads(to: standby, others: node.heardStandbys(besides: standby))
+        proxyLink?.routeReads(to: standby, others: node.reachableStandbys(besides: standby))
         helpers.proxyKeys.follow(node.document, accepted: node.linkSecurity)
         if helpers.sessionWatch.takeTurnToCount() { sampleProxy() }
         publisher.publish(node, at: BootClock.now())
@@ -178,8 +178,8 @@ final class Agent {
 
     /// Stores a periodic sample of the machine and Postgres for the health checks, and starts the other
     /// periodic work. No decision of the node depends on the sample.
-    func take(_ sample: CheckSample) {
-        local.node.take(sample)
+    func handle(_ sample: HealthCheckSample) {
+        local.node.handle(sample)
         health.readiness.trigger = sampling.readinessTrigger.value
         publisher.publish(local.node, at: BootClock.now())
         sampleProxy()
@@ -210,7 +210,7 @@ final class Agent {
     func finishHooks(_ then: @escaping () -> Void) { hooks.finish(local.configuration, then: then) }
 
     /// Fetches the events of all members for the web status page.
-    func gatherNews() {
+    func fetchClusterEvents() {
         helpers.peers.gatherEvents { [weak self] events, _ in self?.publisher.hear(events) }
     }
 
@@ -218,7 +218,7 @@ final class Agent {
     /// soon as it is loaded. A large cluster skips the fetch, because every member would encode its events
     /// for every other member at the same moment.
     private func reportTakeover() {
-        if helpers.peers.others.count <= 8 { gatherNews() }
+        if helpers.peers.others.count <= 8 { fetchClusterEvents() }
         if local.document?.keepsSessions == true { sampleProxy() }
     }
 
@@ -229,14 +229,14 @@ final class Agent {
     /// Handles SIGHUP: passes the reloadable settings on to the node and the other components.
     func reload(_ configuration: Configuration) {
         local.configuration = configuration
-        certificates?.look()
+        certificates?.checkForRenewal()
         Log.writeJSON(configuration.logFormat == .json)
         var settings = local.node.settings
         configuration.renew(&settings)
         local.node.reload(settings)
     }
 
-    private func renew(_ proof: Proof) throws {
+    private func renew(_ proof: PeerAuthentication) throws {
         try network.renew(proof)
         var settings = local.node.settings
         settings.member.keyFingerprint = proof.certificate?.keyFingerprint
@@ -284,12 +284,12 @@ final class Agent {
         hooks.note(event, local.configuration)
     }
 
-    private func perform(_ job: JobID, _ order: PostgresOrder) {
+    private func perform(_ job: JobID, _ order: PostgresOperation) {
         guard case .promote = order else { return execute(job, order) }
         hooks.precede(local.configuration, term: local.node.term) { [unowned self] in execute(job, order) }
     }
 
-    private func execute(_ job: JobID, _ order: PostgresOrder) {
+    private func execute(_ job: JobID, _ order: PostgresOperation) {
         executor.perform(
             job, order,
             messages: { [unowned self] message in
@@ -338,7 +338,7 @@ final class Agent {
 
     /// Renames the state files so that an operator can still inspect them, and re-executes the agent with a
     /// fresh state.
-    private func startOver(_ data: DataState, _ origin: Belonging) {
+    private func startOver(_ data: DataState, _ origin: FormerMembership) {
         Log.warning(
             "this node will try to rejoin the cluster automatically. Its Postgres data is checked, and "
                 + "rewound or cloned again if necessary. The agent is starting over with an empty cluster "
@@ -371,13 +371,15 @@ final class Agent {
 }
 
 extension Agent: PeerNetworkDelegate {
-    func received(_ frame: [UInt8], from peer: PeerIdentity, via: Via) {
-        var envelope: Envelope
+    func received(_ frame: [UInt8], from peer: PeerIdentity, via: FrameRoute) {
+        var envelope: PeerMessage
         do { envelope = try EnvelopeCodec.decode(frame) } catch {
             return tellMisunderstood(peer, error)
         }
         let sender = Sender(member: MemberID(peer.name), instance: peer.instance, nonce: peer.nonce)
-        var (channel, origin) = (Channel?.none, LinkOrigin(declared: peer.advertised?.peerAddress))
+        var (channel, origin) = (
+            InboundLinkID?.none, SenderConnectionInfo(declared: peer.advertised?.peerAddress)
+        )
         if case .incoming(let connection) = via {
             (channel, origin.host) = (connection.number, network.host(of: connection))
         }
@@ -392,27 +394,29 @@ extension Agent: PeerNetworkDelegate {
         case .question where !local.node.isMemberItself(sender, origin): break
         case .reply where !local.node.isMemberItself(sender, origin): break
         case .question(let id, let text): helpers.peers.answer(id, text, from: sender, on: channel)
-        case .reply(let id, let text): helpers.peers.take(id, text, from: sender)
+        case .reply(let id, let text): helpers.peers.handle(id, text, from: sender)
         default: feed(.received(envelope, from: sender, channel: channel, origin: origin))
         }
     }
 
-    func metNamesake(nonce: UInt64, advertised: Endpoint?, host: String, via: Via) {
+    func metNamesake(nonce: UInt64, advertised: Endpoint?, host: String, via: FrameRoute) {
         var dialled: Supervision.PeerAddress?
         if case .outgoing(let endpoint) = via { dialled = endpoint.peerAddress }
-        feed(.metNamesake(nonce, LinkOrigin(declared: advertised?.peerAddress, host: host), dialled: dialled))
+        feed(
+            .metNamesake(
+                nonce, SenderConnectionInfo(declared: advertised?.peerAddress, host: host), dialled: dialled))
     }
 
-    func connected(_ peer: PeerIdentity, via: Via) {
+    func connected(_ peer: PeerIdentity, via: FrameRoute) {
         if case .outgoing = via { helpers.sender.linked(to: peer.name) }
     }
 
     // A disconnect needs no action, because the node detects a lost peer by its missing messages.
-    func disconnected(_: PeerIdentity, via _: Via) {}
+    func disconnected(_: PeerIdentity, via _: FrameRoute) {}
 
     func refused(_ reason: RefusalReason, address: String, heldBack: UInt64?) {
-        if reason.callsForAPerson {
-            return complain(.peerRefused, "has no connection with \(address): \(reason)")
+        if reason.needsOperator {
+            return raisePeerAlarm(.peerRefused, "has no connection with \(address): \(reason)")
         }
         guard let heldBack else { return }
         let more = heldBack > 0 ? " (and \(heldBack) more failures since the last message of this kind)" : ""
@@ -420,16 +424,16 @@ extension Agent: PeerNetworkDelegate {
     }
 
     private func tellMisunderstood(_ peer: PeerIdentity, _ error: EnvelopeError) {
-        complain(
+        raisePeerAlarm(
             .notUnderstood,
             "can't read a message from \(peer.name), possibly because their Matriarch versions "
-                + "differ (\(Release.version) on this member, \(peer.agentVersion) on \(peer.name)): "
+                + "differ (\(MatriarchVersion.version) on this member, \(peer.agentVersion) on \(peer.name)): "
                 + "\(error)")
     }
 
     /// Raises an alarm about a peer that this agent can't communicate with. The peer keeps retrying, so the
     /// alarm ends after 30 s without another failure.
-    private func complain(_ kind: ProblemKind, _ text: String) {
+    private func raisePeerAlarm(_ kind: ProblemKind, _ text: String) {
         let problem = Problem.alarm(
             kind, "it \(text)", remedy: "upgrade Matriarch on the node that has the older version")
         local.node.observe(kind, problem, until: .after(.seconds(30)))

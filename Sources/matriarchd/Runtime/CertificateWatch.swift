@@ -11,7 +11,7 @@ final class CertificateWatch {
     private static let warnings: [Int64] = [30, 7, 1, 0]
 
     /// Called on the event loop with this node's credentials after the certificate has been renewed.
-    var onRenewal: ((Proof) throws -> Void)?
+    var onRenewal: ((PeerAuthentication) throws -> Void)?
     var onEvent: ((EventRecord.Level, String) -> Void)?
     var onVerdict: ((Problem?) -> Void)?
 
@@ -19,13 +19,13 @@ final class CertificateWatch {
     /// The thread that reads the certificate files, so that a hanging disk does not block the event loop.
     private let worker: WorkerThread
     private let instance: PostgresInstance
-    private var proof: Proof
+    private var proof: PeerAuthentication
     private var told = 0
     private var failure: String?
 
     /// Installs the node's certificate for Postgres. Returns nil if the node has no certificate, and so
     /// authenticates only by the cluster secret.
-    init?(_ proof: Proof, instance: PostgresInstance, loop: EventLoop) throws {
+    init?(_ proof: PeerAuthentication, instance: PostgresInstance, loop: EventLoop) throws {
         guard let certificate = proof.certificate else { return nil }
         try certificate.install(at: instance)
         self.loop = loop
@@ -37,7 +37,7 @@ final class CertificateWatch {
     func start() {
         warn()
         _ = loop.after(Self.interval) { [weak self] in
-            self?.look()
+            self?.checkForRenewal()
             self?.start()
         }
     }
@@ -46,16 +46,16 @@ final class CertificateWatch {
 
     /// Checks for a new or renewed certificate on the worker thread. This runs periodically and on SIGHUP. At
     /// most one check is queued, so that checks do not pile up while the disk hangs.
-    func look() {
+    func checkForRenewal() {
         let renew: @Sendable () throws -> PeerCertificate? = { [certificate = proof.certificate, instance] in
             let next = try certificate?.successor(at: WallClock.now().seconds)
             try next?.install(at: instance)
             return next
         }
-        try? worker.submit({ Result(catching: renew) }, then: { [weak self] in self?.take($0) })
+        try? worker.submit({ Result(catching: renew) }, then: { [weak self] in self?.handle($0) })
     }
 
-    private func take(_ found: Result<PeerCertificate?, any Error>) {
+    private func handle(_ found: Result<PeerCertificate?, any Error>) {
         do {
             let next = try found.get()
             failure = nil

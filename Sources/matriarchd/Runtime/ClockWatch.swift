@@ -29,7 +29,7 @@ final class ClockWatch {
     private static let closeInterval = Duration.seconds(1)
 
     private let node: any NodeView
-    private let peers: PeerQuestions
+    private let peers: PeerRequestDispatcher
     var onVerdict: (Problem?) -> Void = { _ in }
 
     private var agreement = ClockAgreement(own: ClockReading.ownOffset)
@@ -37,12 +37,12 @@ final class ClockWatch {
     private var askedAt: Instant? = .zero
     private var isAlarmed = false
 
-    init(node: any NodeView, peers: PeerQuestions) {
+    init(node: any NodeView, peers: PeerRequestDispatcher) {
         (self.node, self.peers) = (node, peers)
         peers.serve(PeerRequests.clock) { _, reply in reply(ClockReading()) }
     }
 
-    var verdict: ClockAgreement.Verdict { agreement.verdict(on: ClockReading.ownOffset) }
+    var verdict: ClockAgreement.ClockVerdict { agreement.verdict(on: ClockReading.ownOffset) }
 
     /// The wall-clock time in seconds since 1970; nil unless this clock agrees with the majority of the
     /// clocks.

@@ -20,8 +20,8 @@ final class HealthWatch {
     private let space: SpaceProbe
     let readiness: ReadinessWatch
     private let publish: (HealthReport) -> Void
-    private var connectionSilence = Silence()
-    private var storageSilence = Silence()
+    private var connectionSilence = ProbeFailureTimer()
+    private var storageSilence = ProbeFailureTimer()
     private var untold = calmLooks
     private var wasCalm = true
     private var toldPercent: Int?
@@ -43,7 +43,7 @@ final class HealthWatch {
         try storage.start()
         try space.start()
         try readiness.start()
-        look()
+        pollProbes()
     }
 
     func want(_ isWanted: Bool) {
@@ -51,14 +51,14 @@ final class HealthWatch {
         storage.thread.want(isWanted)
     }
 
-    private func look() {
+    private func pollProbes() {
         let report = report(at: BootClock.now())
         readiness.look(report)
         let isSilent = max(report.connectionSilence, report.storageSilence) > ConnectionProbe.interval * 1.25
         let isTight = report.disk.map { $0.freeBytes < HealthWatch.tightBytes } ?? false
         space.hurry(isTight)
         let interval = isSilent || isTight ? HealthWatch.closeInterval : HealthWatch.interval
-        loop.after(interval) { [weak self] in self?.look() }
+        loop.after(interval) { [weak self] in self?.pollProbes() }
         untold += 1
         let isNews = !report.isCalm || !wasCalm || report.disk?.percent != toldPercent
         guard isNews || untold >= HealthWatch.calmLooks else { return }
@@ -70,8 +70,8 @@ final class HealthWatch {
     private func report(at now: Instant) -> HealthReport {
         let (session, isSessionExpected) = connection.thread.now
         let (disk, isDiskExpected) = storage.thread.now
-        connectionSilence.look(passed: session.passedAt, isExpected: isSessionExpected, at: now)
-        storageSilence.look(passed: disk.passedAt, isExpected: isDiskExpected, at: now)
+        connectionSilence.recordObservation(passed: session.passedAt, isExpected: isSessionExpected, at: now)
+        storageSilence.recordObservation(passed: disk.passedAt, isExpected: isDiskExpected, at: now)
         var report = HealthReport(
             takenAt: now, connectionSilence: connectionSilence.length, storageSilence: storageSilence.length,
             storageError: disk.error, advice: session.advice,

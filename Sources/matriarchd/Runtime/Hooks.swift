@@ -10,7 +10,7 @@ import Supervision
 /// thread, so they never delay role hooks. If a hook fails or hangs, the agent logs that and continues.
 final class Hooks {
     /// The event for which the hook is called. It determines the hook's arguments.
-    enum Occasion: Hashable, Sendable {
+    enum HookEvent: Hashable, Sendable {
         /// This node is about to be promoted; the promotion waits for the hook.
         case beforePromote
         case afterPromote
@@ -31,7 +31,7 @@ final class Hooks {
     }
 
     /// The command, timeout and environment for one run of the hook.
-    struct Call: Sendable {
+    struct HookInvocation: Sendable {
         var command: String
         var timeout: Duration
         /// The environment variables that the hook gets in addition to those of the agent.
@@ -59,11 +59,12 @@ final class Hooks {
     /// Runs the hook on a worker thread, and calls `then` when the hook has finished. If no hook is
     /// configured, `then` is called at once.
     func call(
-        _ occasion: Occasion, _ configuration: Configuration, term: UInt64, variables: [String: String] = [:],
+        _ occasion: HookEvent, _ configuration: Configuration, term: UInt64,
+        variables: [String: String] = [:],
         then: @escaping () -> Void = {}
     ) {
         guard let command = configuration.hookCommand else { return then() }
-        let invocation = Call(
+        let invocation = HookInvocation(
             command: command, timeout: configuration.hookTimeout,
             variables: [
                 "MATRIARCH_CLUSTER": configuration.clusterName, "MATRIARCH_NODE": configuration.nodeName,
@@ -128,7 +129,7 @@ final class Hooks {
     /// At exit, the agent waits for the role hooks for at most this many times the hook timeout.
     private static let lastCalls: Int64 = 2
 
-    private static func run(_ call: Call, _ arguments: [String]) {
+    private static func run(_ call: HookInvocation, _ arguments: [String]) {
         let began = BootClock.now()
         let fields: Log.Fields = [("hook", call.command), ("for", arguments.joined(separator: " "))]
         do {

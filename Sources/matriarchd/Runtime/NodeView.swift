@@ -20,17 +20,17 @@ protocol NodeView: AnyObject {
     /// Whether this primary is about to stop, and only lets its open transactions finish.
     var isDraining: Bool { get }
     /// How far this agent has got in writing its state file. Every message to a peer carries this value.
-    var life: StateSequence { get }
+    var stateSequence: StateSequence { get }
     /// The findings that the state machine contributes to `matriarch doctor`.
-    var findings: [Finding] { get }
+    var findings: [DiagnosticFinding] { get }
     var request: NodeRequest { get }
     /// Returns the current status, with ages converted to dates.
     func status() -> StatusReport
-    func explanation() -> Explanation
+    func explanation() -> ClusterExplanation
     func checkList() -> [MemberCheck]
     func refusal(of change: SettingsChange) -> String?
-    func previewRemoval(of member: MemberID) -> MemberPreview
-    func previewDemotion(of member: MemberID) -> MemberPreview
+    func previewRemoval(of member: MemberID) -> MemberCommandPreview
+    func previewDemotion(of member: MemberID) -> MemberCommandPreview
 }
 
 extension NodeView {
@@ -62,12 +62,12 @@ final class LocalNode: NodeView {
     var openPrimary: MemberID? { node.openPrimary }
     var servedEpoch: Term? { node.servedEpoch }
     var isDraining: Bool { node.isDraining }
-    var life: StateSequence { node.life }
-    var findings: [Finding] { node.leaseFinding.map { [$0] } ?? [] }
+    var stateSequence: StateSequence { node.stateSequence }
+    var findings: [DiagnosticFinding] { node.leaseFinding.map { [$0] } ?? [] }
     func status() -> StatusReport { StatusPublisher.dated(node.status(at: BootClock.now())) }
-    func explanation() -> Explanation { node.explanation(at: BootClock.now()) }
+    func explanation() -> ClusterExplanation { node.explanation(at: BootClock.now()) }
     func refusal(of change: SettingsChange) -> String? { node.refusal(ofSettings: change) }
     func checkList() -> [MemberCheck] { node.checkList(at: BootClock.now()) }
-    func previewRemoval(of member: MemberID) -> MemberPreview { node.previewRemoval(of: member) }
-    func previewDemotion(of member: MemberID) -> MemberPreview { node.previewDemotion(of: member) }
+    func previewRemoval(of member: MemberID) -> MemberCommandPreview { node.previewRemoval(of: member) }
+    func previewDemotion(of member: MemberID) -> MemberCommandPreview { node.previewDemotion(of: member) }
 }

@@ -22,7 +22,7 @@ final class ReadinessWatch {
     private let probe: ReadinessProbe
     private var waiters: [Waiter] = []
     private var symptom: String?
-    /// The latest result of the query `ReadinessProbe.trigger`, which `Sampling` runs periodically. The
+    /// The latest result of the query `ReadinessProbe.trigger`, which `MetricsSampler` runs periodically. The
     /// result changes after a checksum failure, for example, and each change starts a run of the probe.
     var trigger: String? {
         didSet { if trigger != oldValue { probe.ask(thoroughly: false) } }
@@ -46,7 +46,7 @@ final class ReadinessWatch {
     /// Requests a new run of the probe. `done` is called with true once the node has the results of a run
     /// that began after this call. It is called with false after a timeout, or if too many callers are
     /// waiting.
-    func prove(thoroughly: Bool, _ done: @escaping (_ isTried: Bool) -> Void) {
+    func runProbe(thoroughly: Bool, _ done: @escaping (_ isTried: Bool) -> Void) {
         guard waiters.count < Self.waiterLimit else { return done(false) }
         waiters.append(Waiter(since: BootClock.now(), done: done))
         probe.follow(plan(), symptom: symptom)

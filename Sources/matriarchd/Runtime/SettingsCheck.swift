@@ -8,11 +8,11 @@ import Supervision
 /// on the control thread.
 final class SettingsCheck {
     /// The result of one run of the check.
-    private struct Findings: Sendable {
+    private struct ConfigurationFileCheckResult: Sendable {
         /// The configuration that was read from disk; nil if it is invalid. The next run compares this value
         /// and the file `stamps` to see whether anything has changed.
         var settings: Configuration?
-        var stamps: [Files.Stamp?] = []
+        var stamps: [Files.FileVersionStamp?] = []
         var problems: [String] = []
         var pending: [SettingChange] = []
         var hasAddress = false
@@ -25,8 +25,8 @@ final class SettingsCheck {
     private let loop: EventLoop
     private let asked: AgentArguments
     private let report: ([ReadinessFault], _ unproven: String?) -> Void
-    private let limit = BackgroundJob.Limit(2)
-    private var found = Findings()
+    private let limit = BackgroundJob.ConcurrencyLimit(2)
+    private var found = ConfigurationFileCheckResult()
     private var isRunning = false
     /// The callbacks that wait for the next run of the check.
     private var waiting: [() -> Void] = []
@@ -45,7 +45,7 @@ final class SettingsCheck {
         guard !isRunning else { return }
         isRunning = true
         let served = exchange(&waiting, with: [])
-        let (next, before) = (NextStart(running: node.configuration, asked: asked), found)
+        let (next, before) = (RestartCheck(running: node.configuration, asked: asked), found)
         BackgroundJob("settings check", on: loop).run(within: .seconds(3), limit: limit) {
             try Self.examine(next, after: before)
         } then: { [self] result in
@@ -66,14 +66,19 @@ final class SettingsCheck {
 
     /// Performs one run of the check. The installed binary is run with `--check-config` only if a file has
     /// changed, or while there is an error or a pending change.
-    private static func examine(_ next: NextStart, after before: Findings) throws -> Findings {
-        var found = Findings()
-        if case .ok(let read, _) = Configuration.read(Program.sources(next.asked)) { found.settings = read }
+    private static func examine(_ next: RestartCheck, after before: ConfigurationFileCheckResult) throws
+        -> ConfigurationFileCheckResult
+    {
+        var found = ConfigurationFileCheckResult()
+        if case .ok(let read, _) = Configuration.read(AgentProgram.sources(next.asked)) {
+            found.settings = read
+        }
         let read = found.settings ?? next.running
         found.pending = next.running.changes(to: read)
-        found.stamps = ([NextStart.binary] + AgentUser(of: read).files.map(\.path)).map(Files.stamp)
+        found.stamps = ([RestartCheck.binary] + AgentUser(of: read).files.map(\.path)).map(Files.stamp)
         let address = next.running.nodeAddress
-        found.hasAddress = SocketAddress(host: address, port: 0) == nil || ChangeCheck.isOwn(address)
+        found.hasAddress =
+            SocketAddress(host: address, port: 0) == nil || ConfigurationChangeCheck.isOwn(address)
         found.hadAddress = before.hadAddress || found.hasAddress
         // The first run has no earlier stamps. It treats the files as unchanged, because the agent has just
         // started successfully with them.
@@ -119,13 +124,13 @@ final class SettingsCheck {
 
     /// Warnings for `matriarch doctor` about changed settings that have not taken effect. The warnings omit
     /// the values, because every user can read that command's output.
-    var findings: [Finding] {
+    var findings: [DiagnosticFinding] {
         let cluster = node.document.map(node.configuration.withWantedSettings)
         return found.pending.compactMap { change in
             guard let setting = Setting.named(change.key), cluster.map(setting.text) != change.new else {
                 return nil
             }
-            return Finding(
+            return DiagnosticFinding(
                 .warning, "settings",
                 "the new value of \(change.key) (\(change.origin)) has not taken effect",
                 remedy: change.remedy)

@@ -16,8 +16,8 @@ extension Configuration {
             primaryRegion: primaryRegion, lease: leaseDuration,
             heartbeat: heartbeatInterval, maximumLagOnFailover: maximumLagOnFailover,
             coldStartWait: coldStartWait, stopTimeout: stopTimeout, credentials: try credentials(),
-            agentVersion: Release.version)
-        (settings.leastLease, settings.replayDelay) = (leastLease, replayDelay)
+            agentVersion: MatriarchVersion.version)
+        (settings.leastLease, settings.replayDelay) = (minimumLeaseForWatchdog, replayDelay)
         settings.wantedRegion = isSet("primary_region") ? primaryRegion : nil
         settings.freshKey = SecureRandom.key()
         settings.timelineGap += Timeline(SecureRandom.seed() % 32)
@@ -39,7 +39,7 @@ extension Configuration {
     /// Returns the login for the external primary that a standby cluster replicates from, or nil if
     /// `standby_source` is not set. A missing password file does not stop the agent from starting, because
     /// the cluster may have been promoted long ago and no longer need the file.
-    private func sourceLogin() throws -> SourceLogin? {
+    private func sourceLogin() throws -> SourceConnectionSettings? {
         guard let source = standbySource else { return nil }
         let (key, file) = ("standby_source_password_file", standbySourcePasswordFile)
         var text = source.password?.text ?? ""
@@ -48,7 +48,7 @@ extension Configuration {
         } else if let file {
             Log.warning("\(key) does not exist", [("file", file)])
         }
-        return SourceLogin(source, password: text)
+        return SourceConnectionSettings(source, password: text)
     }
 
     /// Copies into `settings` the values that may change while the node runs. The agent calls this at its
@@ -119,8 +119,8 @@ extension Configuration {
     }
 }
 
-extension SourceLogin {
-    init(_ address: SourceAddress, password: String) {
+extension SourceConnectionSettings {
+    init(_ address: StandbySourceConninfo, password: String) {
         self.init(
             hosts: zip(address.hosts, address.ports).map { Host(address: $0, port: $1) }, role: address.user,
             password: password, parameters: address.parameters)

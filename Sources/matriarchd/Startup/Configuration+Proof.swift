@@ -14,7 +14,7 @@ extension Configuration {
     ///     caller that only checks the files may pass any value.
     ///   - rotated: the last secret rotation that the cluster has committed. If that rotation replaced the
     ///     secret in this node's file, the new secret is used.
-    func loadProof(instance: String = "", rotated: RotatedSecret? = nil) throws -> Proof {
+    func loadProof(instance: String = "", rotated: RotatedSecret? = nil) throws -> PeerAuthentication {
         var source = operatorsCertificate
         let isLeft = clusterSecretFile == nil && Files.exists(clusterSecretPath)
         if source != nil, isLeft {
@@ -28,10 +28,10 @@ extension Configuration {
         let found = source == nil || clusterSecretFile != nil || isLeft ? try loadSecret() : nil
         let secret = try found.map { try SecretFiles(self).secret(inPlaceOf: $0, rotated) }
         if source == nil, replicationCertificates != .off { source = secret.map { .secret($0) } }
-        let holder = PeerCertificate.Holder(name: nodeName, instance: instance)
+        let holder = PeerCertificate.CertificateSubject(name: nodeName, instance: instance)
         let certificate = try source.map { try PeerCertificate($0, for: holder, at: WallClock.now().seconds) }
         try certificate?.check(for: postgresInstance)
-        return Proof(secret: secret, certificate: certificate)
+        return PeerAuthentication(secret: secret, certificate: certificate)
     }
 
     private var operatorsCertificate: PeerCertificate.Source? {

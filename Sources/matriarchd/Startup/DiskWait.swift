@@ -10,7 +10,7 @@ import Supervision
 /// control socket.
 final class DiskWait: ControlServerDelegate {
     /// How the wait for the disk ended.
-    enum Outcome {
+    enum DiskWaitOutcome {
         /// The agent must re-execute itself, because the defaults of some settings depend on the contents of
         /// the disk.
         case beginAgain
@@ -23,29 +23,31 @@ final class DiskWait: ControlServerDelegate {
     private static let reminderInterval = Duration.seconds(60)
 
     private let configuration: Configuration
-    private let disks: Disks
-    private var missing: Disks.Missing
+    private let disks: DiskMountCheck
+    private var missing: DiskMountCheck.MissingDisk
     private let loop: EventLoop
-    private let manager: ServiceManager
+    private let manager: SystemdNotifier
     private let worker: WorkerThread
-    private let published: Published<HTTPReport>
+    private let published: SharedValue<AgentStateSnapshot>
     private var control: ControlServer?
-    private var outcome = Outcome.stop
+    private var outcome = DiskWaitOutcome.stop
     private var isLooking = false
     private var toldAt: Instant?
 
-    init(_ configuration: Configuration, _ disks: Disks, for missing: Disks.Missing) throws {
+    init(_ configuration: Configuration, _ disks: DiskMountCheck, for missing: DiskMountCheck.MissingDisk)
+        throws
+    {
         (self.configuration, self.disks, self.missing) = (configuration, disks, missing)
         loop = try EventLoop()
-        manager = try ServiceManager(loop: loop)
+        manager = try SystemdNotifier(loop: loop)
         worker = try WorkerThread(name: "disks", loop: loop, capacity: 1)
         let status = StatusReport(cluster: configuration.clusterName, node: configuration.nodeName)
-        published = Published(HTTPReport(status: status))
+        published = SharedValue(AgentStateSnapshot(status: status))
     }
 
-    func run(_ handover: Handover) throws -> Outcome {
+    func run(_ handover: AgentReexecState) throws -> DiskWaitOutcome {
         publish()
-        let signals = try SignalWatch(Service.handledSignals, on: loop) { [unowned self] signal in
+        let signals = try SignalWatch(AgentProcess.handledSignals, on: loop) { [unowned self] signal in
             if signal != SIGUSR1 { end(signal == SIGTERM || signal == SIGINT ? .stop : .beginAgain) }
         }
         let web: HTTPServer
@@ -65,24 +67,24 @@ final class DiskWait: ControlServerDelegate {
                     + "\(missing.reason)")
         }
         manager.tell("READY=1")
-        look()
+        checkMounts()
         withExtendedLifetime(signals) { loop.run() }
         control?.stop()
         web.stop()
         return outcome
     }
 
-    private func end(_ outcome: Outcome) {
+    private func end(_ outcome: DiskWaitOutcome) {
         self.outcome = outcome
         loop.stop()
     }
 
     /// Checks whether the disks are mounted, and schedules the next check. The check runs on a worker thread,
     /// because accessing an automount point blocks the caller.
-    private func look() {
+    private func checkMounts() {
         manager.tell("WATCHDOG=1")
         publish()
-        loop.after(Self.interval) { [unowned self] in look() }
+        loop.after(Self.interval) { [unowned self] in checkMounts() }
         guard !isLooking else { return }
         do {
             try worker.submit({ [disks] in disks.missing() }) { [unowned self] found in
@@ -109,7 +111,7 @@ final class DiskWait: ControlServerDelegate {
 
     private func publish() {
         let now = BootClock.now()
-        var report = HTTPReport(status: status)
+        var report = AgentStateSnapshot(status: status)
         (report.reason, report.checks.reason) = (missing.text, missing.text)
         report.validUntil = now + Self.interval * 10
         published.value = report
@@ -120,13 +122,13 @@ final class DiskWait: ControlServerDelegate {
     }
 
     func control(
-        _ id: ControlRequestID, asks entry: CommandEntry, arguments: Arguments, by: ControlCredentials
+        _ id: ControlRequestID, asks entry: CommandDefinition, arguments: Arguments, by: ControlCredentials
     ) {
         let call = ControlCall(
             command: entry.id, arguments: arguments, asker: by, request: { _, _ in }, id: id, server: control)
         switch entry.id {
-        case .status: call.reply(DatedStatus(status))
-        case .doctor: call.reply([Finding(.alarm, "disk", missing.reason, remedy: missing.remedy)])
+        case .status: call.reply(StatusReportJSON(status))
+        case .doctor: call.reply([DiagnosticFinding(.alarm, "disk", missing.reason, remedy: missing.remedy)])
         default: call.fail(.tryAgain, "\(configuration.nodeName) waits: \(missing.text)")
         }
     }

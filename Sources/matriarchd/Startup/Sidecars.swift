@@ -57,7 +57,7 @@ struct Sidecar {
     /// - Returns: the error of the exec. The function does not return if the exec succeeds.
     func takeOver() throws -> SystemError {
         let path = try Sidecar.path(of: program)
-        return ChildProcess.become(path, [path] + arguments)
+        return ChildProcess.replaceProcessImage(path, [path] + arguments)
     }
 
     /// Returns whether the running process was started with settings that differ from `arguments`. Extra
@@ -77,8 +77,8 @@ struct Sidecar {
 extension Configuration {
     var postgresProgram: String { postgresInstance.binDirectory + "/postgres" }
 
-    func guardProgram() throws -> GuardProgram {
-        var program = GuardProgram(
+    func guardProgram() throws -> GuardLaunchCommand {
+        var program = GuardLaunchCommand(
             executable: try Sidecar.path(of: "matriarch-guard"), runtimeDirectory: runtimeDirectory,
             dataDirectory: dataDirectory, postgres: postgresProgram)
         if let watchdogDevice, nodeKind == .data {

@@ -124,7 +124,7 @@ extension Configuration {
             let guess = error is DecodingError ? ". Possible cause: another version wrote that state" : ""
             let why = DecodingFailure.explanation(of: error) + guess
             throw error as? StartError
-                ?? StartError("\(name) can't be read by matriarchd \(Release.version): \(why)")
+                ?? StartError("\(name) can't be read by matriarchd \(MatriarchVersion.version): \(why)")
         }
         guard state.member.name == nodeName else {
             throw StartError(

@@ -8,7 +8,7 @@ final class AlarmFile {
     struct Content: Codable {
         /// When the file was written, in seconds since 1970.
         var written: Int64
-        var memory: AlarmMemory
+        var memory: PersistedAlarms
     }
 
     private static let retryInterval = Duration.seconds(10)
@@ -24,13 +24,13 @@ final class AlarmFile {
         worker = try WorkerThread(name: "alarm-file", loop: loop, capacity: 1)
     }
 
-    func read() -> AlarmMemory {
-        guard Files.exists(path) else { return AlarmMemory() }
+    func read() -> PersistedAlarms {
+        guard Files.exists(path) else { return PersistedAlarms() }
         guard let bytes = try? Files.readAll(path, limit: 1 << 20),
             var content = JSON.read(Content.self, from: bytes)
         else {
             Log.warning("\(path) can't be read, so alarms that are still active are raised again")
-            return AlarmMemory()
+            return PersistedAlarms()
         }
         content.memory.age(byMilliseconds: max(0, WallClock.now().seconds - max(0, content.written)) * 1000)
         return content.memory

@@ -21,7 +21,7 @@ struct CopiedState {
     static func find(in path: String) throws -> CopiedState? {
         guard slots.contains(where: { Files.exists("\(path)/\($0)") }) else { return nil }
         let lock: FileLock
-        do { lock = try Files.lock("\(path)/lock") } catch let held as FileLock.Held {
+        do { lock = try Files.lock("\(path)/lock") } catch let held as FileLock.AlreadyLockedError {
             throw StartError(
                 "a running agent uses state_directory = '\(path)' (\(held)). A copy of a "
                     + "member's data can't share directories with a running member. Give the copy "
@@ -39,7 +39,7 @@ struct CopiedState {
 
     /// Whether the copy was taken while the member was being cloned or rewound, so that its data is
     /// inconsistent.
-    var isTorn: Bool { state?.data.state == .cloning || state?.data.state == .rewinding }
+    var isInconsistent: Bool { state?.data.state == .cloning || state?.data.state == .rewinding }
 
     /// Moves the files into the subdirectory `name`. The state directory itself is not renamed, because it
     /// may be a mount point. `state.a` and `state.b` are moved last, so that a run after an interruption

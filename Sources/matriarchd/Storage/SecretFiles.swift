@@ -79,14 +79,16 @@ struct SecretFiles: Sendable {
 
     /// Returns the warnings of `matriarch doctor` about an incomplete rotation of the secret, as seen on the
     /// member named `node`.
-    func findings(_ document: ClusterDocument?, node: String, members: [StatusReport.Line]) -> [Finding] {
+    func findings(_ document: ClusterDocument?, node: String, members: [StatusReport.MemberStatus])
+        -> [DiagnosticFinding]
+    {
         guard let security = document?.security, let rotated = security.secret else { return [] }
-        var findings: [Finding] = []
+        var findings: [DiagnosticFinding] = []
         if let found = try? ClusterSecret.load(configured), found.hexadecimal != rotated.current,
             rotated.retired.contains(found.keyIdentity) || isSuperseded(found)
         {
             findings.append(
-                Finding(
+                DiagnosticFinding(
                     .warning, "secret",
                     "\(configured) holds an old secret that a rotation has replaced. The current secret, "
                         + "which new members need, is in \(copy)",
@@ -105,13 +107,13 @@ struct SecretFiles: Sendable {
                 let remedy =
                     "fix the cause, and the member then catches up automatically; see matriarch "
                     + "explain \(node)"
-                findings.append(Finding(.warning, "secret", "\(text): \(cause)", remedy: remedy))
+                findings.append(DiagnosticFinding(.warning, "secret", "\(text): \(cause)", remedy: remedy))
             } else if isPrimary, !member.reachable {
                 let remedy =
                     "bring \(member.name) back, or if it is permanently lost, run: matriarch member "
                     + "remove \(member.name)"
                 findings.append(
-                    Finding(.warning, "secret", text + ", which can't be reached", remedy: remedy))
+                    DiagnosticFinding(.warning, "secret", text + ", which can't be reached", remedy: remedy))
             }
         }
         return findings

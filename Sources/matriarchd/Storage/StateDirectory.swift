@@ -11,7 +11,7 @@ import Supervision
 /// - A lock that keeps a second agent from using the directory.
 struct StateDirectory {
     /// The state that was read at the agent's start, with any warnings for the log.
-    struct Loaded {
+    struct LoadedState {
         var durable: DurableState
         var promise: Promise?
         var notices: [String]
@@ -35,7 +35,7 @@ struct StateDirectory {
                 throw Self.unusable(place.key, place.path, error)
             }
         }
-        do { lock = try Files.lock("\(path)/lock") } catch let held as FileLock.Held {
+        do { lock = try Files.lock("\(path)/lock") } catch let held as FileLock.AlreadyLockedError {
             throw StartError("state_directory = '\(path)': another matriarchd uses it (\(held))")
         } catch let error as SystemError {
             throw Self.unusable("state_directory", path, error)
@@ -61,12 +61,12 @@ struct StateDirectory {
 
     /// Loads the state. If there is none, creates a fresh state with a new instance identifier. If both state
     /// files are corrupt, this function throws and never replaces them.
-    mutating func load(member: MemberID) throws -> Loaded {
-        var loaded: Loaded
+    mutating func load(member: MemberID) throws -> LoadedState {
+        var loaded: LoadedState
         switch try read() {
         case .empty:
             let fresh = StateDirectory.fresh(member, .none, nil)
-            loaded = Loaded(durable: fresh, notices: [])
+            loaded = LoadedState(durable: fresh, notices: [])
             Log.notice("starting as a new node: there is no saved cluster state in \(path) yet")
             do { try file.store(StateDirectory.encode(fresh)) } catch {
                 throw Self.unusable("state_directory", path, error)
@@ -87,7 +87,7 @@ struct StateDirectory {
                         + "state_directory of its own"
                 )
             }
-            loaded = Loaded(durable: durable, notices: [])
+            loaded = LoadedState(durable: durable, notices: [])
             if let damaged {
                 loaded.notices.append(
                     "one of the two state files is damaged, so the other one is used: \(damaged)")
@@ -102,7 +102,7 @@ struct StateDirectory {
         return loaded
     }
 
-    private mutating func read() throws -> TwoSlotFile.Loaded {
+    private mutating func read() throws -> TwoSlotFile.LoadResult {
         if let obstacle = file.obstacle { throw Self.unusable("state_directory", path, obstacle) }
         do { return try file.load() } catch {
             throw StartError(
@@ -129,7 +129,7 @@ struct StateDirectory {
     }
 
     /// Returns an empty state with a new random instance identifier, which no peer has seen.
-    static func fresh(_ member: MemberID, _ data: DataState, _ origin: Belonging?) -> DurableState {
+    static func fresh(_ member: MemberID, _ data: DataState, _ origin: FormerMembership?) -> DurableState {
         var state = DurableState(instance: SecureRandom.bytes(8).hexadecimal, member: member)
         state.data.state = data
         state.origin = origin

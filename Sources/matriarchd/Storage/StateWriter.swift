@@ -6,7 +6,7 @@ import Synchronization
 /// write, only the newest is written next.
 final class StateWriter: Sendable {
     /// The next state to write, which the control thread and the writer's thread share.
-    private struct Pending {
+    private struct PendingWrite {
         var newest: (state: DurableState, token: NodeToken)?
         /// Whether the writer was closed, or the state was replaced by `startOver`. No further state may be
         /// written then.
@@ -16,15 +16,15 @@ final class StateWriter: Sendable {
     /// The delay before a failed write is retried.
     private static let retry = Duration.milliseconds(500)
 
-    private let pending = Mutex(Pending())
+    private let pending = Mutex(PendingWrite())
     private let signal: MessageQueue<Void>
     private let file: Mutex<TwoSlotFile>
     /// The error of the most recent write; nil if that write succeeded.
     private let lastError = Mutex<String?>(nil)
-    private let tell: @Sendable (Report) -> Void
+    private let tell: @Sendable (WriteResult) -> Void
 
     /// The result of a write, for the node.
-    enum Report: Sendable {
+    enum WriteResult: Sendable {
         /// The state with this token is on disk. It supersedes all states that were submitted earlier.
         case done(NodeToken)
         /// Writes have begun to fail, or fail with another error. The value is nil if writes succeed again.
@@ -39,7 +39,7 @@ final class StateWriter: Sendable {
     }
 
     /// - Parameter tell: receives the results of writes. It is called on the writer's thread.
-    init(file: TwoSlotFile, tell: @escaping @Sendable (Report) -> Void) throws {
+    init(file: TwoSlotFile, tell: @escaping @Sendable (WriteResult) -> Void) throws {
         self.file = Mutex(file)
         self.tell = tell
         signal = try MessageQueue(capacity: 4)

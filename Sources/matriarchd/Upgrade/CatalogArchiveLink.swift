@@ -14,14 +14,14 @@ final class CatalogArchiveLink: PeerService, @unchecked Sendable {
     private static let attempts = 4
 
     /// The reply to a request for a chunk: either its bytes or an error message.
-    struct Answer: Codable, Sendable {
+    struct CatalogChunkReply: Codable, Sendable {
         var bytes: Data?
         var error: String?
     }
 
-    private let limit = BackgroundJob.Limit(64)
+    private let limit = BackgroundJob.ConcurrencyLimit(64)
 
-    override init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+    override init(node: any NodeView, loop: EventLoop, peers: PeerRequestDispatcher) {
         super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.upgradeFile) { [unowned self] in read($0, $1) }
     }
@@ -36,20 +36,21 @@ final class CatalogArchiveLink: PeerService, @unchecked Sendable {
         throw Failure("\(member) does not answer the request for the upgrade's files")
     }
 
-    private func ask(_ member: MemberID, _ piece: CatalogArchivePiece) throws -> Answer? {
-        try loop.call(within: Self.pieceTimeout * 2) { [self] (reply: @escaping ([Answer]) -> Void) in
+    private func ask(_ member: MemberID, _ piece: CatalogArchivePiece) throws -> CatalogChunkReply? {
+        try loop.call(within: Self.pieceTimeout * 2) {
+            [self] (reply: @escaping ([CatalogChunkReply]) -> Void) in
             peers.askAll([member], PeerRequests.upgradeFile, piece, within: Self.pieceTimeout) {
                 reply($0.all.map(\.value))
             }
         }?.first
     }
 
-    private func read(_ piece: CatalogArchivePiece, _ reply: @escaping (Answer) -> Void) {
+    private func read(_ piece: CatalogArchivePiece, _ reply: @escaping (CatalogChunkReply) -> Void) {
         let instance = node.configuration.postgresInstance
         BackgroundJob("upgrade-files", on: loop).run(limit: limit) {
-            Answer(bytes: Data(try piece.read(of: instance)))
+            CatalogChunkReply(bytes: Data(try piece.read(of: instance)))
         } then: {
-            reply($0.get { Answer(error: "\($0)") })
+            reply($0.get { CatalogChunkReply(error: "\($0)") })
         }
     }
 }

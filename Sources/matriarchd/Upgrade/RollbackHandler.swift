@@ -12,12 +12,12 @@ import Supervision
 final class RollbackHandler: PeerService {
     private static let trialTimeout = Duration.seconds(12)
 
-    override init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+    override init(node: any NodeView, loop: EventLoop, peers: PeerRequestDispatcher) {
         super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.rollback) { [unowned self] _, reply in test(reply) }
     }
 
-    func take(_ call: ControlCall) {
+    func handle(_ call: ControlCall) {
         request(dryRun: true, for: call) { [self] plan in
             guard plan.verdict == .accepted, let reserve = plan.target else { return call.conclude(plan) }
             ask(reserve) { [self] trial in
@@ -52,7 +52,7 @@ final class RollbackHandler: PeerService {
         }
     }
 
-    private func ask(_ reserve: MemberID, _ done: @escaping (SettingsTrial) -> Void) {
+    private func ask(_ reserve: MemberID, _ done: @escaping (SettingsTestResult) -> Void) {
         peers.ask(reserve, PeerRequests.rollback, "", within: Self.trialTimeout + .seconds(1)) {
             done($0 ?? Self.untried("its agent does not answer"))
         }
@@ -60,7 +60,7 @@ final class RollbackHandler: PeerService {
 
     /// Runs on the reserve, and tests whether its Postgres would start with the cluster's current settings
     /// and access rules.
-    private func test(_ done: @escaping (SettingsTrial) -> Void) {
+    private func test(_ done: @escaping (SettingsTestResult) -> Void) {
         guard let document = node.document else {
             return done(Self.untried("its agent has not joined the cluster yet. See `matriarch status`"))
         }
@@ -73,8 +73,8 @@ final class RollbackHandler: PeerService {
         }
     }
 
-    private static func untried(_ reason: String) -> SettingsTrial {
-        var trial = SettingsTrial()
+    private static func untried(_ reason: String) -> SettingsTestResult {
+        var trial = SettingsTestResult()
         trial.obstacle = reason
         return trial
     }

@@ -16,7 +16,7 @@ final class UpgradeHandler: PeerService {
 
     /// A request to check an upgrade to the Postgres version `major`. The random `ticket` identifies the
     /// command that polls for the result.
-    struct Request: Codable, Equatable, Sendable {
+    struct UpgradeCheckRequest: Codable, Equatable, Sendable {
         let ticket: String
         let major: Int
         let programs: String?
@@ -25,25 +25,25 @@ final class UpgradeHandler: PeerService {
     }
 
     /// A member's reply to a poll for the result of its check.
-    struct Answer: Codable {
+    struct UpgradeCheckReply: Codable {
         /// The result of the check; nil while the member is still working on this request or an earlier one.
         var report: UpgradeReport?
     }
 
     let catalogArchives: CatalogArchiveLink
-    private let limit = BackgroundJob.Limit(1)
+    private let limit = BackgroundJob.ConcurrencyLimit(1)
     /// The results of the most recent checks, with the newest last. Several are kept, so that concurrent
     /// commands each find their own result.
-    private var results: [(request: Request, report: UpgradeReport)] = []
+    private var results: [(request: UpgradeCheckRequest, report: UpgradeReport)] = []
 
-    override init(node: any NodeView, loop: EventLoop, peers: PeerQuestions) {
+    override init(node: any NodeView, loop: EventLoop, peers: PeerRequestDispatcher) {
         catalogArchives = CatalogArchiveLink(node: node, loop: loop, peers: peers)
         super.init(node: node, loop: loop, peers: peers)
         peers.serve(PeerRequests.upgradeCheck) { [unowned self] request, reply in reply(work(on: request)) }
         removeLeftovers()
     }
 
-    func take(_ call: ControlCall) {
+    func handle(_ call: ControlCall) {
         let (majors, programs) = (UpgradeCheck.majors, call.arguments[.binDirectory])
         let newest = node.configuration.allowNewerPostgres == .on ? 99 : majors.upperBound
         guard let major = call.arguments[.to].flatMap({ Int($0) }), majors.lowerBound...newest ~= major
@@ -68,12 +68,13 @@ final class UpgradeHandler: PeerService {
         guard let primary = node.document?.followsSource == true ? node.me : node.openPrimary else {
             return call.fail(.tryAgain, "the cluster has no primary now: see `matriarch status`")
         }
-        let request = Request(ticket: SecureRandom.key(), major: major, programs: programs, primary: primary)
+        let request = UpgradeCheckRequest(
+            ticket: SecureRandom.key(), major: major, programs: programs, primary: primary)
         check(request) { call.reply($0) }
     }
 
     /// Polls all data members until each has finished its check, and merges their findings into one report.
-    private func check(_ request: Request, _ done: @escaping (UpgradeReport) -> Void) {
+    private func check(_ request: UpgradeCheckRequest, _ done: @escaping (UpgradeReport) -> Void) {
         let (members, unreachable) = (node.dataMembers, node.status().members.filter { !$0.reachable })
         var (report, left) = (UpgradeReport(), members.count)
         func take(_ result: UpgradeReport, from member: MemberID) {
@@ -87,12 +88,12 @@ final class UpgradeHandler: PeerService {
             report.findings.sort { $0.node < $1.node }
             done(report)
         }
-        let away = Finding(
+        let away = DiagnosticFinding(
             .warning, "upgrade",
             "this member is unreachable, so it is not checked; it will be cloned again "
                 + "when it returns",
             remedy: "install PostgreSQL \(request.major) on that member before it returns")
-        let lost = Finding(
+        let lost = DiagnosticFinding(
             .alarm, "upgrade", "its agent does not answer",
             remedy: "start matriarchd on that member, or upgrade Matriarch there")
         for member in members {
@@ -110,11 +111,11 @@ final class UpgradeHandler: PeerService {
 
     // MARK: this member's checks
 
-    private func work(on request: Request) -> Answer {
+    private func work(on request: UpgradeCheckRequest) -> UpgradeCheckReply {
         if let result = results.first(where: { $0.request == request }) {
-            return Answer(report: result.report)
+            return UpgradeCheckReply(report: result.report)
         }
-        if limit.isReached { return Answer() }
+        if limit.isReached { return UpgradeCheckReply() }
         let (instance, rehearses) = (node.configuration.postgresInstance, request.primary == node.me)
         let check = UpgradeCheck(
             instance, hasBackups: node.document?.backup != nil, diskLimit: node.document?.diskReadOnlyAt)
@@ -124,10 +125,12 @@ final class UpgradeHandler: PeerService {
                 ? check.runForClone(to: request.major, programs: request.programs)
                 : check.run(to: request.major, programs: request.programs, rehearses: rehearses)
         } then: { [self] result in
-            let report = result.get { UpgradeReport(findings: [Finding(.alarm, "upgrade", "\($0)")]) }
+            let report = result.get {
+                UpgradeReport(findings: [DiagnosticFinding(.alarm, "upgrade", "\($0)")])
+            }
             results = results.suffix(7) + [(request, report)]
         }
-        return Answer()
+        return UpgradeCheckReply()
     }
 
     private func removeLeftovers() {

@@ -259,7 +259,7 @@ extension RealPostgres {
                         .map { try RunningDriver($0, application, on: home, in: directory, readPort: 5432) }
                 }
                 try PgBench.prepare(home.entrance, scale: 1)
-                let isOver = Published(false)
+                let isOver = SharedValue(false)
                 defer { isOver.value = true }
                 let load = try Beside {
                     while !isOver.value {

@@ -52,7 +52,7 @@ extension RealPostgres {
         @Test("No login fails while a rule that asks for a certificate comes and goes")
         func certificateRule() throws {
             try Self.withClient { cluster, primary, client in
-                let isOver = Published(false)
+                let isOver = SharedValue(false)
                 let logins = try Beside {
                     var subjects: Set<String?> = []
                     while !isOver.value {

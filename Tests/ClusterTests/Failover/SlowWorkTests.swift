@@ -23,7 +23,7 @@ extension RealPostgres {
         @discardableResult
         private func halt(_ title: String, on node: ClusterNode) throws -> Processes.Entry {
             let found = try #require(
-                Wait.run(Arena.timeout, every: .milliseconds(2)) { _ -> Processes.Entry? in
+                ProgressTimeout.run(Arena.timeout, every: .milliseconds(2)) { _ -> Processes.Entry? in
                     let postmaster = PostmasterFile(in: node.dataDirectory)?.pid
                     let children = postmaster.flatMap { try? ProcessTable.children(of: $0) }
                     return children?.first { ProcessTable.title(of: $0.pid).contains(title) }

@@ -35,7 +35,7 @@ extension RealPostgres {
                 "PGPASSWORD=\(way.password)",
                 "PGDATABASE=postgres",
             ]
-            let isOver = Published(!isMoving)
+            let isOver = SharedValue(!isMoving)
             let switching = try Beside {
                 var count = 0
                 while !isOver.value {

@@ -33,7 +33,7 @@ extension RealPostgres {
         func busyClients() throws {
             try SessionStage.run { stage in
                 let nodes = stage.cluster.nodes
-                let isOver = Published(false)
+                let isOver = SharedValue(false)
                 let listeners = try nodes.map { try stage.open($0) }
                 for listener in listeners { try listener.run("listen news") }
                 let notifiers = try nodes.map { node in
@@ -65,7 +65,9 @@ extension RealPostgres {
         }
 
         /// - Returns: the number of rounds.
-        private static func repeating(until isOver: Published<Bool>, _ round: @escaping (Int) throws -> Void)
+        private static func repeating(
+            until isOver: SharedValue<Bool>, _ round: @escaping (Int) throws -> Void
+        )
             throws
             -> Beside<Int>
         {

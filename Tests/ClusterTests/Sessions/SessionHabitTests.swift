@@ -59,7 +59,7 @@ extension RealPostgres {
                 try stage.administer("alter role lowered connection limit 1")
                 let idle =
                     try stage.crowd(45, user: "filled", after: "select") + stage.crowd(12, after: "select")
-                let isOver = Published(false)
+                let isOver = SharedValue(false)
                 let newcomers = try nodes.indices.map { place in
                     try Beside {
                         var admitted: [Session] = []

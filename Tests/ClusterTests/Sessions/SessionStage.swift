@@ -78,7 +78,7 @@ struct SessionStage {
             "/usr/bin/python3", "\(SourceTree.root)/Tests/Drivers/\(program)", directory.path,
             "host=\(way.address) user=\(way.user) password=\(way.password) dbname=postgres",
         ]
-        let isOver = Published(false)
+        let isOver = SharedValue(false)
         let clients = try Beside {
             defer { isOver.value = true }
             return try Tool.attempt(words, within: .seconds(400))

@@ -13,7 +13,7 @@ extension RealPostgres {
             let cluster = try Arena.makeCluster(lease: Arena.longLease)
             defer { _ = try? cluster.destroy() }
             let (first, _) = try cluster.startUntilReady()
-            let isOver = Published(false)
+            let isOver = SharedValue(false)
             let clients = try cluster.nodes.prefix(2).map { node in
                 try Beside {
                     var failures: [String] = []

@@ -113,7 +113,7 @@ final class Adversary {
             let member = ClusterMember(id)
             member.clockError = [-1000, 0, 1000].randomElement(using: &random) ?? 0
             member.clockOffset = random.duration(upTo: .seconds(100))
-            member.fitness = Fitness(mayLead: true, rank: Int.random(in: 0...3, using: &random))
+            member.fitness = LeaderEligibility(mayLead: true, rank: Int.random(in: 0...3, using: &random))
             cluster.add(member)
             cluster.start(id)
             cluster.step(id, .install(Entry(version: Version(term: 0, index: 1), document: document)))
@@ -233,7 +233,8 @@ final class Adversary {
     }
 
     private func changeFitness(_ id: MemberID) {
-        let fitness = Fitness(mayLead: random.chance(0.8), rank: Int.random(in: 0...5, using: &random))
+        let fitness = LeaderEligibility(
+            mayLead: random.chance(0.8), rank: Int.random(in: 0...5, using: &random))
         cluster[id].fitness = fitness
         cluster.step(id, .fitnessChanged(fitness))
     }
@@ -278,7 +279,7 @@ final class Adversary {
             cluster[id].isDiskSlow = false
             cluster.start(id)
             restart(id)
-            cluster[id].fitness = Fitness(mayLead: true, rank: 0)
+            cluster[id].fitness = LeaderEligibility(mayLead: true, rank: 0)
             cluster.step(id, .fitnessChanged(cluster[id].fitness))
         }
         let timeout = cluster.now + .seconds(25)

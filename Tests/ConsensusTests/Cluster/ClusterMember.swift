@@ -3,7 +3,7 @@ import Consensus
 /// One member of the cluster: its machine's clock, disk, tmpfs and guard, and the agent while it runs.
 final class ClusterMember {
     let id: MemberID
-    var instance: Instance
+    var instance: StateDirectoryID
     var nonce: BootNonce = 0
     var raft: Raft<TestDocument>?
 
@@ -28,10 +28,10 @@ final class ClusterMember {
     var promise: Promise?
     var ranInThisBoot = false
 
-    var standing = GuardStanding.disarmed
+    var standing = GuardArmingState.disarmed
     /// When the guard ends the primary, on the world's clock.
     var guardDeadline: Instant?
-    var fitness = Fitness.unfit
+    var fitness = LeaderEligibility.unfit
 
     struct Write {
         var token: UInt64

@@ -7,16 +7,16 @@ struct TestDocument: RegisterDocument {
     var lease: Duration = .seconds(1)
     var primaryMember: MemberID?
     /// Members that came back under another instance than their first.
-    var readmitted: [MemberID: Instance] = [:]
+    var readmitted: [MemberID: StateDirectoryID] = [:]
     /// One number per proposal since the first document: a commit must extend every commit before it.
     var history: [Int] = []
 
-    func instance(of member: MemberID) -> Instance? {
+    func instance(of member: MemberID) -> StateDirectoryID? {
         guard recipients.contains(member) || voters.contains(member) else { return nil }
         return readmitted[member] ?? TestDocument.firstInstance(of: member)
     }
 
-    static func firstInstance(of member: MemberID) -> Instance { "\(member)#1" }
+    static func firstInstance(of member: MemberID) -> StateDirectoryID { "\(member)#1" }
 }
 
 extension TestDocument: CustomStringConvertible {

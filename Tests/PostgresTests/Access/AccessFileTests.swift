@@ -32,10 +32,10 @@ import Testing
             "\u{FEFF}# Büro\r\nhost\t\"a b\",\"c#\"\"d\", e\t+staff \\\r\n 10.1.2.3 255.255.0.0 md5 # why"
         let read = try policy(text)
         #expect(read.rules == text.dropFirst().replacing("\r\n", with: "\n") + "\n")
-        let rule = try #require(try ClientRules(read).rules.first)
+        let rule = try #require(try ParsedAccessRules(read).rules.first)
         #expect(rule.databases.map(\.value) == ["a b", "c#\"d", "e"])
         #expect(rule.users.map(\.group) == ["staff"] && rule.method == "md5" && rule.line.number == 2)
-        #expect(rule.networks(OwnNetworks()).map(\.description) == ["10.1.0.0/16"])
+        #expect(rule.networks(ResolvedNetworks()).map(\.description) == ["10.1.0.0/16"])
         #expect(try policy(read.rules) == read)
     }
 
@@ -48,7 +48,7 @@ import Testing
         try directory.write("+staff", to: "d/more")
         try directory.write("local c all md5\n", to: "last")
         let main = "include_dir d\ninclude_if_exists none\ninclude \"last\"\n"
-        let rules = try ClientRules(try policy(main)).rules.map { AccessLine.text(of: $0.line.fields) }
+        let rules = try ParsedAccessRules(try policy(main)).rules.map { AccessLine.text(of: $0.line.fields) }
         #expect(rules == ["local  a  all  md5", "local  b  ann,\"b o\",+staff  md5", "local  c  all  md5"])
         #expect(refusal(Array((main + "local x\n").utf8)).hasPrefix("hba, line 4: a field is missing"))
         try directory.write("\n\nlocal c all md6\n", to: "last")
@@ -123,8 +123,8 @@ import Testing
     @Test func anAliasStaysWhileItsClassHasTheSameAddresses() throws {
         func aliases(_ networks: [String]) throws -> [String: IPNetwork] {
             let rules = try HBARule.all(in: networks.map { "host all all \($0) md5\n" }.joined())
-            let classes = try ClientClasses(rules, OwnNetworks()).classes
-            #expect(classes.allSatisfy { ClientClasses.range.contains($0.alias) })
+            let classes = try ClientAddressClasses(rules, ResolvedNetworks()).classes
+            #expect(classes.allSatisfy { ClientAddressClasses.range.contains($0.alias) })
             #expect(Set(classes.map(\.alias)).count == classes.count)
             return Dictionary(uniqueKeysWithValues: classes.map { ("\($0.network)", $0.alias) })
         }
@@ -139,7 +139,7 @@ import Testing
     @Test func theRefusalsOfAliasesDoNotCountTowardsTheLimitOfLines() throws {
         func lines(of count: Int) throws -> [String] {
             let rules = try HBARule.all(in: String(repeating: "host all all all md5\n", count: count))
-            return try ClientClasses(rules, OwnNetworks()).hbaLines
+            return try ClientAddressClasses(rules, ResolvedNetworks()).hbaLines
         }
         let most = try lines(of: 5000)
         #expect(most.count == 5002 && most[0].hasSuffix("127.128.1.0/32  reject"))

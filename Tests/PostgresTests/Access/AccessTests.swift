@@ -33,7 +33,7 @@ import Testing
                     host template1 all all reject
                     host all old 127.0.0.0/8 md5
                     hostnossl all bob samehost scram-sha-256
-                    """, ident: "people \(OwnUser.name) bob\npeople /^A ann\n")
+                    """, ident: "people \(CurrentUser.name) bob\npeople /^A ann\n")
                 #expect(a.refusal(of: "bob", "b") == "" && a.refusal(of: "old", "o") == "")
                 #expect(a.refusal(of: "bob", "x").contains("password authentication failed"))
                 #expect(a.refusal(of: "old", "x").contains("password authentication failed"))
@@ -52,7 +52,7 @@ import Testing
                     ("bob", "::ffff:127.0.0.1", false, 5),
                     ("bob", "127.0.0.1", true, nil), ("bob", "local", false, 1),
                 ] as [(String, String, Bool, Int?)] {
-                    let question = AccessQuestion(user: user, database: "x", address: address, tls: tls)
+                    let question = AccessCheckRequest(user: user, database: "x", address: address, tls: tls)
                     #expect(try a.postgres.decision(on: try #require(question), policy).line == line)
                 }
 
@@ -88,13 +88,15 @@ import Testing
                 #expect(a.refusal(of: "ann", "a").contains("LDAP authentication failed"))
                 #expect(a.refusal(of: "bob", "b").contains("LDAP authentication failed"))
                 let question = try #require(
-                    AccessQuestion(user: "ann", database: "x", address: "::1", tls: false))
+                    AccessCheckRequest(user: "ann", database: "x", address: "::1", tls: false))
                 for shown in [
                     "\(try a.postgres.decision(on: question, policy))",
                     try a.postgres.effectiveAccess(showsSecrets: false).rules,
                 ] { #expect(shown.contains("ldapbindpasswd=*") && !shown.contains("s3cret")) }
                 #expect(try a.postgres.effectiveAccess(showsSecrets: true).rules.contains("s3cret"))
-                for file in [AccessRules.hbaFile, AccessRules.identFile, ClientClasses.file] {
+                for file in [
+                    AccessFileGenerator.hbaFile, AccessFileGenerator.identFile, ClientAddressClasses.file,
+                ] {
                     #expect(try Files.mode(of: file(a.postgres)) & 0o777 == 0o600)
                 }
             }
@@ -123,7 +125,7 @@ import Testing
                     let sources = [try a.alias(of: client)] + (client.hasPrefix("127.") ? [client] : [])
                     for user in ["ann", "bob", "postgres", "repluser"] {
                         for database in ["shop", "staff", "bob", "replication"] {
-                            let question = AccessQuestion(
+                            let question = AccessCheckRequest(
                                 user: user, database: database, address: client, tls: false)
                             let said =
                                 try a.postgres.decision(on: try #require(question), policy).method ?? "reject"
@@ -144,7 +146,7 @@ import Testing
         await #expect(processExitsWith: .success) {
             onRealPostgres {
                 let a = try AccessTests.server()
-                let plain = try Files.readText(AccessRules.hbaFile(a.postgres))
+                let plain = try Files.readText(AccessFileGenerator.hbaFile(a.postgres))
                 try a.sql("grant staff to repluser, matriarch_admin")
                 for method in ["trust", "reject"] {
                     try a.enforce(
@@ -163,8 +165,9 @@ import Testing
                     #expect(a.refusal(of: "repluser", "x", socket) != "")
                 }
                 try a.perform(.configure(a.configuration(with: nil)))
-                #expect(try Files.readText(AccessRules.hbaFile(a.postgres)) == plain)
-                #expect(try Files.readText(ClientClasses.file(a.postgres)) == ClientClasses.blank)
+                #expect(try Files.readText(AccessFileGenerator.hbaFile(a.postgres)) == plain)
+                #expect(
+                    try Files.readText(ClientAddressClasses.file(a.postgres)) == ClientAddressClasses.blank)
                 #expect(a.refusal(of: "bob", "b") == "")
             }
         }
@@ -180,7 +183,7 @@ import Testing
 
                 let rules = "host all bob 10.0.0.0/8 reject\nhost all all all trust"
                 let next = a.configuration(with: try .checked(rules: rules, ident: ""))
-                #expect(try AccessRules.write(next, a.postgres))
+                #expect(try AccessFileGenerator.write(next, a.postgres))
                 let first = try a.alias(of: "10.1.0.1")
                 #expect(first != blank)
                 #expect(try a.method(for: "bob", "postgres", from: first) == "scram-sha-256")
@@ -190,7 +193,7 @@ import Testing
 
                 // An agent of release 0.3 leaves no file.
                 try a.perform(.configure(a.configuration(with: nil)))
-                try Files.removeDurably(ClientClasses.file(a.postgres))
+                try Files.removeDurably(ClientAddressClasses.file(a.postgres))
                 try a.perform(.configure(a.configuration(with: nil)))
                 #expect(try a.alias(of: "10.1.0.1") == blank)
             }
@@ -209,7 +212,7 @@ import Testing
                     + "host all ann 10.0.0.0/8 trust"
                 let next = a.configuration(with: try .checked(rules: rules, ident: ""))
                 // The agent dies twice before its reload, and somebody else reloads.
-                for _ in 1...2 { #expect(try AccessRules.write(next, a.postgres)) }
+                for _ in 1...2 { #expect(try AccessFileGenerator.write(next, a.postgres)) }
                 try a.sql("select pg_reload_conf()")
                 for _ in 1...2 { try a.sql("select") }
                 #expect(try a.alias(of: "10.1.0.1") == former)
@@ -218,12 +221,12 @@ import Testing
                 try a.perform(.configure(next))
                 #expect(try a.method(for: "bob", "postgres", from: try a.alias(of: "10.1.0.1")) == "password")
                 #expect(try a.method(for: "bob", "postgres", from: former) == "reject")
-                #expect(try !AccessRules.write(next, a.postgres))
+                #expect(try !AccessFileGenerator.write(next, a.postgres))
 
                 // Only the reload is missing.
                 let last = a.configuration(
                     with: try .checked(rules: rules + "\nhost all old all trust", ident: ""))
-                #expect(try AccessRules.write(last, a.postgres))
+                #expect(try AccessFileGenerator.write(last, a.postgres))
                 try a.perform(.configure(last))
                 #expect(a.refusal(of: "old", "") == "")
             }
@@ -234,11 +237,11 @@ import Testing
         await #expect(processExitsWith: .success) {
             onRealPostgres {
                 let a = try AccessTests.server()
-                func trial(_ rules: String, ident: String = "") throws -> AccessTrial {
+                func trial(_ rules: String, ident: String = "") throws -> AccessRulesTestResult {
                     a.postgres.trial(of: try .checked(rules: rules, ident: ident), isPooled: true)
                 }
                 let good = "host all all all md5\n"
-                #expect(try trial(good) == AccessTrial())
+                #expect(try trial(good) == AccessRulesTestResult())
                 for bad in [
                     "host all all all peer", "host all all all md5 colour=red", "host all all all sspi",
                     "host all all all ldap ldapurl=\"x://me:s3cret@here\"", "host all /( all md5",
@@ -286,9 +289,9 @@ import Testing
                 func said() -> String { a.postgres.accessFindings(within: .seconds(20)).map(\.text).joined() }
                 #expect(said() == "the superuser postgres may log in from anywhere: no rules are set")
                 let open = try #require(a.postgres.accessFindings(within: .seconds(20)).first)
-                #expect(open.severity == .warning && !open.needsHands)
+                #expect(open.severity == .warning && !open.needsOperator)
                 try a.enforce("host all all all trust\n")
-                #expect(a.postgres.accessFindings(within: .seconds(20)).contains { $0.needsHands })
+                #expect(a.postgres.accessFindings(within: .seconds(20)).contains { $0.needsOperator })
                 let rest = "host all postgres 0.0.0.0/0 reject\nhost all all all md5\n"
                 try a.enforce("host all postgres 10.0.0.0/8 md5\n" + rest)
                 #expect(said().contains("by line 3"))

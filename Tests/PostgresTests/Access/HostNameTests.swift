@@ -29,7 +29,7 @@ struct HostNameTests {
                 let policy = try a.enforce("host all all LocalHost trust\nhost all all all password")
                 for (client, method) in [("127.0.0.1", "trust"), ("10.9.8.7", "password")] {
                     #expect(try a.method(for: "ann", "x", from: try a.alias(of: client)) == method)
-                    let question = AccessQuestion(user: "ann", database: "x", address: client, tls: false)
+                    let question = AccessCheckRequest(user: "ann", database: "x", address: client, tls: false)
                     #expect(try a.postgres.decision(on: try #require(question), policy).method == method)
                 }
                 #expect(try a.method(for: "ann", "x", from: "127.0.0.1") == "trust")

@@ -25,7 +25,7 @@ struct LocalSocketTests {
                     a.refusal(of: role, "wrong", socket) == "" ? true : nil
                 }
                 #expect(a.refusal(of: role, "wrong").contains("password authentication failed"))
-                #expect(AccessRules.adminRole(of: a.postgres) == Instance.credentials.adminRole)
+                #expect(AccessFileGenerator.adminRole(of: a.postgres) == Instance.credentials.adminRole)
 
                 configuration.security?.access = try .checked(rules: "local all all md5", ident: "")
                 try a.perform(.configure(configuration))

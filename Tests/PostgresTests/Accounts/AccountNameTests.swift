@@ -15,18 +15,18 @@ import Testing
         ("Größe", "\"Größe\""),
     ])
     func aNameIsQuotedWhateverItHolds(name: String, quoted: String) throws {
-        let answer = try Identifier.quoted(name)
+        let answer = try SQLIdentifier.quoted(name)
         #expect(Array(answer.utf8) == Array(quoted.utf8))
     }
 
     @Test(arguments: ["", "a\0b", String(repeating: "a", count: 64), String(repeating: "ö", count: 32)])
     func whatPostgresWouldCutIsRefused(name: String) {
-        #expect(throws: PostgresError.self) { try Identifier.quoted(name) }
+        #expect(throws: PostgresError.self) { try SQLIdentifier.quoted(name) }
     }
 
     @Test func anAppIsNamedAsOnFly() {
-        #expect(Accounts.name(ofApp: "My-Shop-2") == "my_shop_2")
-        #expect(Accounts.name(ofApp: "shop") == "shop")
+        #expect(AccountManager.name(ofApp: "My-Shop-2") == "my_shop_2")
+        #expect(AccountManager.name(ofApp: "shop") == "shop")
     }
 
     @Test func noPasswordIsMadeTwice() {

@@ -19,7 +19,7 @@ import Testing
                     _ = try a.open(["dbname": name]).query(grant, until: Deadline.after(.seconds(5)))
                 }
                 let others = try a.takeSessions(leaving: 5)
-                let accounts = try Accounts(
+                let accounts = try AccountManager(
                     a.postgres.clientParameters, neededRoles: [], loginTime: .seconds(10))
                 _ = try accounts.dropUser("app")
                 #expect(try a.sql("select count(*) from pg_roles where rolname = 'app'") == "0")
@@ -33,11 +33,11 @@ import Testing
             onRealPostgres {
                 let a = try Instance("a")
                 try a.found()
-                let client = try Accounts(
+                let client = try AccountManager(
                     a.postgres.clientParameters, neededRoles: [], loginTime: .seconds(10))
                 _ = try client.attach("open", isSuperuser: false)
                 var configuration = a.configuration(asPrimary: true)
-                configuration.security = Security(key: String(repeating: "a", count: 64))
+                configuration.security = SecurityConfiguration(key: String(repeating: "a", count: 64))
                 configuration.security?.isolatesApplications = true
                 try a.perform(.configure(configuration))
                 let blog = try client.attach("blog", isSuperuser: false)
@@ -66,9 +66,9 @@ import Testing
                 let a = try Instance("a")
                 try a.found()
                 for role in ["anna", "ben"] { try a.sql("create role \(role) login") }
-                let path = AccessRules.hbaFile(a.postgres)
+                let path = AccessFileGenerator.hbaFile(a.postgres)
                 try Files.replace(path, try Files.readText(path) + "host all anna,ben all scram-sha-256\n")
-                let client = try Accounts(
+                let client = try AccountManager(
                     a.postgres.clientParameters, neededRoles: [], loginTime: .seconds(10))
                 _ = try client.dropUser("anna")
                 let refusal = #expect(throws: PostgresError.self) { try client.dropUser("repluser") }
@@ -86,7 +86,7 @@ import Testing
 extension Instance {
     /// As the agent of a new cluster.
     fileprivate func asAgent(_ request: AccountRequest) -> AccountOutcome {
-        let accounts = LocalAccounts(postgres, Self.credentials, isolatesApplications: true)
+        let accounts = LocalAccountExecutor(postgres, Self.credentials, isolatesApplications: true)
         #expect(accounts.connect() == nil)
         return accounts.perform(request)
     }

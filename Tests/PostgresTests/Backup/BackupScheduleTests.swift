@@ -56,11 +56,12 @@ import Testing
 
     /// The seconds in which a backup is due during three hours, when each ends as `end` has it.
     private func attempts(
-        _ catalog: BackupCatalog, end: (inout BackupPlanner, BackupPlanner.Due, BackupPlanner.Moment) -> Void
+        _ catalog: BackupCatalog,
+        end: (inout BackupPlanner, BackupPlanner.DueBackup, BackupPlanner.ClockReadings) -> Void
     ) -> [Int64] {
         var planner = BackupPlanner()
         return stride(from: 0, to: 3 * Self.hour, by: 10).filter { second in
-            let now = BackupPlanner.Moment(wall: Self.start + second, steady: second)
+            let now = BackupPlanner.ClockReadings(wall: Self.start + second, steady: second)
             guard let due = planner.due(catalog, BackupSchedule(), at: now) else { return false }
             end(&planner, due, now)
             return true
@@ -82,7 +83,7 @@ import Testing
     func unfinished() {
         var (catalog, schedule, planner) = (BackupCatalog(), BackupSchedule(), BackupPlanner())
         (schedule.fullSeconds, schedule.differentialSeconds) = (0, 0)
-        let now = BackupPlanner.Moment(wall: Self.start, steady: 100)
+        let now = BackupPlanner.ClockReadings(wall: Self.start, steady: 100)
         catalog.unfinished = .incremental
         #expect(planner.due(catalog, schedule, at: now)?.kind == .incremental)
         catalog.unfinished = nil
@@ -94,7 +95,7 @@ import Testing
 
     @Test("A backup is overdue after one and a half intervals, in words that stay the same")
     func overdue() {
-        var (record, schedule) = (BackupRecord(), BackupSchedule())
+        var (record, schedule) = (RepositorySummary(), BackupSchedule())
         record.newest = .init(label: "B", ended: Self.start)
         record.newestFull = .init(label: "F", ended: Self.start - 10 * Self.day)
         #expect(schedule.overdue(record, at: Self.start + 12 * Self.hour) == nil)

@@ -11,8 +11,8 @@ struct MadeUpArchive {
     var history = ""
     var timeline: Timeline = 1
     var segmentBytes: UInt64 = 16 << 20
-    var archived: Position?
-    var listing = CatalogListing()
+    var archived: WALPosition?
+    var listing = WALArchiveListing()
     var backups: [BackupCatalog.Backup] = []
 
     func lsn(_ number: UInt64, _ offset: UInt64 = 0) -> LSN { LSN(number * segmentBytes + offset) }
@@ -41,7 +41,7 @@ struct MadeUpArchive {
     }
 
     func catalog() throws -> BackupCatalog {
-        let survey = CatalogSurvey(
+        let survey = RestorableRangeAnalyzer(
             history: TimelineHistory(parsing: history), timeline: timeline, segmentBytes: segmentBytes,
             segments: listing.segments(ofBytes: segmentBytes), histories: listing.histories,
             archived: archived)
@@ -58,7 +58,8 @@ struct MadeUpArchive {
 
     @Test("pgBackRest's own output, with a promotion between two backups", arguments: ["2.45", "2.55"])
     func realOutput(version: String) throws {
-        let info = try #require(try CatalogInfo.all(parsing: try Self.recorded("info-\(version).json")).last)
+        let info = try #require(
+            try PgBackRestSystemInfo.all(parsing: try Self.recorded("info-\(version).json")).last)
         #expect(info.systemIdentifier == 7_723_754_599_987_847_842 && info.archive.name == "15-1")
         var archive = MadeUpArchive(history: "1\t0/30000A0\tno recovery target specified\n", timeline: 2)
         for line in try Self.recorded("archive.txt").split(separator: "\n") {
@@ -86,7 +87,7 @@ struct MadeUpArchive {
         let json = #"[{"archive":[],"backup":[],"db":[],"repo":[{"status":\#(status)}],"status":\#(status)}]"#
         for (text, said) in [(json, "unable to list file info"), ("[]", "no stanza"), ("{", "can't be read")]
         {
-            let error = #expect(throws: BackupError.self) { try CatalogInfo.all(parsing: text) }
+            let error = #expect(throws: BackupError.self) { try PgBackRestSystemInfo.all(parsing: text) }
             #expect(error?.description.contains(said) == true)
         }
     }
@@ -116,9 +117,9 @@ struct MadeUpArchive {
         var archive = MadeUpArchive()
         archive.add(2...4)
         archive.backUp(in: 2)
-        archive.archived = Position(timeline: 1, lsn: archive.lsn(5))
+        archive.archived = WALPosition(timeline: 1, lsn: archive.lsn(5))
         #expect(try archive.catalog().gaps.isEmpty)
-        archive.archived = Position(timeline: 1, lsn: archive.lsn(6))
+        archive.archived = WALPosition(timeline: 1, lsn: archive.lsn(6))
         #expect(try archive.catalog().openGap?.firstFile == "000000010000000000000005")
         archive.archived = nil
         archive.backUp(in: 5)
@@ -132,7 +133,7 @@ struct MadeUpArchive {
         archive.add([2, 3, 4, 6, 7])
         archive.backUp(in: 2)
         for (number, isGap) in [(4, false), (5, false), (6, true)] {
-            archive.archived = Position(timeline: 1, lsn: archive.lsn(UInt64(number)))
+            archive.archived = WALPosition(timeline: 1, lsn: archive.lsn(UInt64(number)))
             #expect(try (archive.catalog().failure != nil) == isGap, "archived to \(number)")
         }
     }
@@ -168,7 +169,7 @@ struct MadeUpArchive {
         for (timeline, number, isGap) in [
             (1, 4, false), (2, 4, false), (2, 5, true), (2, 8, true), (1, 9, true),
         ] {
-            archive.archived = Position(timeline: Timeline(timeline), lsn: archive.lsn(UInt64(number)))
+            archive.archived = WALPosition(timeline: Timeline(timeline), lsn: archive.lsn(UInt64(number)))
             #expect(try archive.catalog().gaps.isEmpty != isGap, "archived to \(number) on \(timeline)")
         }
     }
@@ -220,7 +221,7 @@ struct MadeUpArchive {
             "P00   INFO: new backup label = 20261226-231236F",
         ]
         let told = lines.map { line in
-            progress.take(line)
+            progress.handleLogLine(line)
             return "\(progress.stage) \(progress.percent)"
         }
         #expect(told == ["starting 0", "copying 0", "copying 25", "finishing 100", "finishing 100"])

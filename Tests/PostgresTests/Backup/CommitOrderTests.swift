@@ -6,10 +6,12 @@ import Testing
 
 @Suite struct CommitOrderTests {
     /// The target is second 100. Replay has stopped at the first commit, and they lie 16 bytes apart.
-    private func order(after last: Int64, _ seconds: [Double]) -> CommitOrder {
-        var order = CommitOrder(target: RestoreTime(seconds: 100), lastRestored: RestoreTime(seconds: last))
+    private func order(after last: Int64, _ seconds: [Double]) -> MissedCommitDetector {
+        var order = MissedCommitDetector(
+            target: RestoreTime(seconds: 100), lastRestored: RestoreTime(seconds: last))
         for (index, time) in seconds.enumerated() {
-            order.take(RestoreTime(microseconds: Int64(time * 1e6)), at: LSN(UInt64(index + 1) * 16))
+            order.handleTransactionEnd(
+                RestoreTime(microseconds: Int64(time * 1e6)), at: LSN(UInt64(index + 1) * 16))
         }
         return order
     }
@@ -30,7 +32,7 @@ import Testing
     @Test(arguments: ["COMMIT", "ABORT", "COMMIT_PREPARED 731:", "PREPARE gid a-b:"])
     func onlyTheEndsOfTransactionsAreRead(_ kind: String) {
         let line = "tx: 7, lsn: A/03000060, prev A/03000028, desc: \(kind) 1970-01-02 00:00:01.000250 UTC"
-        let found = UnrestoredWAL.transaction(in: line).map { "\($0) \($1.microseconds)" }
+        let found = UnrestoredWALReader.transaction(in: line).map { "\($0) \($1.microseconds)" }
         #expect(found == (kind.hasPrefix("PREPARE") ? nil : "A/3000060 86401000250"))
     }
 }

@@ -25,7 +25,7 @@ import Testing
                 + #""timestamp": {"start": \#(time), "stop": \#(time)}}"#
         }
         let rest = #""status": {"code": 0, "message": "ok"}, "db": [], "archive": []"#
-        let retention = try Retention(
+        let retention = try BackupRetention(
             parsing: #"[{\#(rest),"backup": [\#(entries.joined(separator: ","))]}]"#,
             broken: backups.split(separator: " ").filter { $0.last == "?" }.map(String.init))
         #expect(retention.fullBackupsToKeep(days: 14, at: 100 * 86400) == count)
@@ -36,7 +36,9 @@ import Testing
             try ChildProcess.run("/usr/bin/pgbackrest", ["help"] + words, until: Deadline.after(.seconds(60)))
                 .1
         }
-        func read(_ name: Substring) -> String? { try? ExtraOption.read(name + "=1", isFromFile: true).name }
+        func read(_ name: Substring) -> String? {
+            try? PgBackRestOptionParser.read(name + "=1", isFromFile: true).name
+        }
         var seen: Set<Substring> = []
         for command in ["backup", "archive-push"] {
             for option in try help(command).matches(of: #/\n  --([a-z0-9-]+)/#).map(\.1) {

@@ -55,7 +55,7 @@ private final class ModelServer: Server {
     var member: Member { machine.settings.member }
     var report: PostgresReport { machine.postgres.report() }
 
-    func carryOut(_ order: PostgresOrder) -> PostgresOutcome.Result {
+    func carryOut(_ order: PostgresOperation) -> PostgresOutcome.Result {
         jobs += 1
         outcomes.newest = nil
         lane.give(order, as: jobs)

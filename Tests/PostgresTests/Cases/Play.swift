@@ -7,7 +7,7 @@ import TestSupport
 protocol Server: AnyObject {
     var member: Member { get }
     var report: PostgresReport { get }
-    func carryOut(_ order: PostgresOrder) -> PostgresOutcome.Result
+    func carryOut(_ order: PostgresOperation) -> PostgresOutcome.Result
     func arm() throws
     /// Every process is ended, as the guard does it.
     func kill() throws
@@ -46,7 +46,7 @@ final class Play {
     private var members: [String] = []
     private var servers: [String: any Server] = [:]
     private var rules: [String: ManagedConfiguration.SynchronousStandbys] = [:]
-    private var ends: [String: Position] = [:]
+    private var ends: [String: WALPosition] = [:]
     private var timeline: Timeline = 1
     /// Where each timeline left the one before it.
     private var opened: [Timeline: LSN] = [:]
@@ -79,7 +79,7 @@ final class Play {
         case "freeze", "stop":
             let result = server.carryOut(command.name == "stop" ? .stop(bound: .seconds(30)) : .freeze)
             // A standby that is stopped does not tell it any more.
-            ends[name] = server.report.settled ?? ends[name]
+            ends[name] = server.report.finalWALPosition ?? ends[name]
             return word(result)
         case "checkpoint": return word(server.carryOut(.checkpoint()))
         case "start": return try start(server, asPrimary: command.has("primary"))
@@ -145,7 +145,7 @@ final class Play {
     private func upstream(of server: any Server, _ source: any Server, isValid: Bool = true) -> Upstream {
         Upstream(
             member: source.member.id, address: source.member.address, port: source.member.postgresPort,
-            applicationName: isValid ? server.member.synchronousName : server.member.joiningName,
+            applicationName: isValid ? server.member.synchronousName : server.member.joiningApplicationName,
             slot: server.member.slotName, role: Self.credentials.replicationRole,
             password: Self.credentials.replicationPassword, timeline: timeline)
     }
@@ -179,8 +179,8 @@ final class Play {
             return word(result)
         }
         let result = server.carryOut(.startStandby(configuration))
-        try stage.wait(for: "its log is replayed") { server.report.settled != nil }
-        ends[server.member.id.name] = server.report.settled
+        try stage.wait(for: "its log is replayed") { server.report.finalWALPosition != nil }
+        ends[server.member.id.name] = server.report.finalWALPosition
         return word(result)
     }
 
@@ -208,7 +208,7 @@ final class Play {
         return RewindPlan(
             member: server.member.id, source: upstream(of: server, source, isValid: false), siblings: [],
             systemIdentifier: system,
-            divergence: Divergence(fork: Position(timeline: end.timeline, lsn: fork), end: end))
+            divergence: WALDivergence(fork: WALPosition(timeline: end.timeline, lsn: fork), end: end))
     }
 
     // MARK: questions
@@ -233,7 +233,7 @@ final class Play {
         }
         let state = "\(report.state.rawValue) on timeline \(report.position?.timeline ?? 0)"
         guard report.state == .primary || report.state == .standby else { return state }
-        let part = report.streaming ? ", streams" : report.settled != nil ? ", settled" : ""
+        let part = report.streaming ? ", streams" : report.finalWALPosition != nil ? ", settled" : ""
         let numbers = try server.numbers().map(String.init).joined(separator: " ")
         return "\(state)\(part), has \(numbers.isEmpty ? "nothing" : numbers)"
     }

@@ -26,7 +26,7 @@ private final class RealServer: Server {
     var member: Member { instance.member }
     var report: PostgresReport { instance.report }
 
-    func carryOut(_ order: PostgresOrder) -> PostgresOutcome.Result { instance.attempt(order).result }
+    func carryOut(_ order: PostgresOperation) -> PostgresOutcome.Result { instance.attempt(order).result }
     func arm() throws { try instance.arm() }
     func kill() throws { try instance.kill() }
 

@@ -32,7 +32,7 @@ struct DefaultSettingsTests {
         try Files.replace(path, "\(name) = 3TB\n" + original)
         #expect(b.report.hasDrifted)
         try configure { $0 == "3TB" }
-        let kept = b.postgres.data(KeptSettings.fileName)
+        let kept = b.postgres.data(PreservedAdoptedSettings.fileName)
         try Files.replace(kept, "\(name) = 4TB\n")
         try configure { $0 == "4TB" }
         try Files.replace(kept, "")

@@ -15,7 +15,7 @@ import Testing
                 try a.found()
                 let data = a.postgres.dataDirectory
                 // The time runs from here, through the making of the key.
-                let early = DryStart(TrialServer(a.postgres, within: .seconds(90)))
+                let early = StartupDryRun(TrialServer(a.postgres, within: .seconds(90)))
                 let (exit, _, _) = try ChildProcess.run(
                     "/usr/bin/openssl",
                     ["req", "-x509", "-nodes", "-subj", "/CN=db", "-keyout", "db.key", "-out", "db.crt"],
@@ -42,7 +42,7 @@ import Testing
                 func refusal(_ lines: String, in file: String = "postgresql.auto.conf") throws -> String {
                     let before = try Files.readText("\(data)/\(file)")
                     try Files.replace("\(data)/\(file)", before + lines + "\n")
-                    let refusal = try DryStart(TrialServer(a.postgres)).failure()
+                    let refusal = try StartupDryRun(TrialServer(a.postgres)).failure()
                     try Files.replace("\(data)/\(file)", before)
                     return refusal ?? "none"
                 }
@@ -76,7 +76,7 @@ import Testing
                 #expect(try refusal("work_mem = 1", in: "postgresql.conf").contains("work_mem"))
                 var without = a.postgres
                 without.binDirectory = "/usr/lib/absent"
-                let failure = try DryStart(TrialServer(without)).failure()
+                let failure = try StartupDryRun(TrialServer(without)).failure()
                 #expect(failure?.contains("/usr/lib/absent/postgres") == true)
 
                 #expect(try [data, a.postgres.runtimeDirectory].map { try Files.list($0).sorted() } == files)

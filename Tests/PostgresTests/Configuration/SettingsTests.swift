@@ -97,14 +97,14 @@ import Testing
             onRealPostgres {
                 let a = try Instance("a")
                 try a.found()
-                func trial(_ name: String, _ value: String) -> SettingsTrial {
+                func trial(_ name: String, _ value: String) -> SettingsTestResult {
                     let setting = PostgresSetting(name, value)
                     return a.postgres.trial(of: [setting], reset: [], isQuorum: true, within: .seconds(10))
                 }
                 #expect(trial("max_connections", "150").needRestart == ["max_connections"])
                 #expect(trial("max_connections", "6").refusal?.contains("reserved for superusers") == true)
                 #expect(trial("search_path", "it's \\ here").refusal?.contains("List syntax") == true)
-                #expect(trial("timezone", "UTC") == SettingsTrial())
+                #expect(trial("timezone", "UTC") == SettingsTestResult())
                 try a.alter("work_mem = '5MB'")
                 #expect(trial("work_mem", "6MB").overruled == ["work_mem"])
 

@@ -27,7 +27,7 @@ import Testing
     @Test func filesOfAPrimary() throws {
         _ = try ManagedSettings(instance: postgres).write(
             configuration(.any(1, ["matriarch:pg1:1"]), isPrimary: true))
-        try Gate(instance: postgres).close()
+        try WALReceiverGate(instance: postgres).close()
         try expectSnapshot(try files(), at: "../Snapshots/files-primary.txt")
     }
 
@@ -35,7 +35,7 @@ import Testing
         postgres.replicationTLS = ReplicationTLS(runtimeDirectory: directory.path, isRequired: true)
         try postgres.replicationTLS?.install(member: [], authorities: [], at: postgres)
         _ = try ManagedSettings(instance: postgres).write(configuration(.placeholder, isPrimary: false))
-        try Gate(instance: postgres).open(to: upstream, isSparse: true)
+        try WALReceiverGate(instance: postgres).open(to: upstream, isSparse: true)
         try expectSnapshot(try files(), at: "../Snapshots/files-standby.txt")
     }
 
@@ -77,7 +77,7 @@ import Testing
     /// Masks what depends on the machine: the directory, the system user and the free disk space.
     private func portable(_ text: String) -> String {
         text.replacing(directory.path, with: "DIR")
-            .replacing("matriarch  \"\(OwnUser.name)\"", with: "matriarch  USER")
+            .replacing("matriarch  \"\(CurrentUser.name)\"", with: "matriarch  USER")
             .replacing(#/max_slot_wal_keep_size = '\d+MB'/#, with: "max_slot_wal_keep_size = SIZE")
             .replacing(#/ {100,}/#, with: "PADDING\n")
     }

@@ -37,7 +37,8 @@ import Testing
 
                 DataDirectory.releasePrevious(a.postgres)
                 #expect(Files.exists(a.postgres.previousDirectory))
-                try PreviousData(instance: a.postgres).remove(version: DataDirectory.version(a.postgres))
+                try PreviousDataDirectory(instance: a.postgres).remove(
+                    version: DataDirectory.version(a.postgres))
                 try a.shell(
                     "test ! -e ../fast/matriarch.previous && ls -d ../data.previous.*/pg_tblspc/7/old")
             }
@@ -50,14 +51,16 @@ import Testing
                 let (a, b) = (try Instance("a"), try Instance("b"))
                 try a.found()
                 try a.sql("create table t as select generate_series(1, 1000)")
-                guard case .clone(var plan) = try b.cloneOrder(from: a) else { throw Impossible("no clone") }
+                guard case .clone(var plan) = try b.cloneOrder(from: a) else {
+                    throw PermanentFailure("no clone")
+                }
                 func check() throws {
-                    try BaseBackup(plan: plan, context: b.context, doing: "").requireSoundSource()
+                    try BaseBackup(plan: plan, context: b.context, doing: "").requireUndamagedSource()
                 }
                 try check()
                 let path = try #require(try a.sql("select pg_relation_filepath('t')"))
                 try Files.overwrite(a.postgres.data(path), at: 4096, with: [7, 7, 7])
-                #expect(throws: BaseBackup.Damage.self, performing: check)
+                #expect(throws: BaseBackup.DamagedSourceError.self, performing: check)
                 #expect(b.attempt(.clone(plan)).damagedFiles == [String(path.dropFirst("base/".count))])
                 plan.isSourceDamaged = true
                 #expect(throws: PostgresError.self, performing: check)
@@ -81,7 +84,7 @@ extension Instance {
     fileprivate func search(all: Bool) throws -> [String: UInt32] {
         DamageRecord.change(postgres) { $0.isCloneUnchecked = all }
         DataDirectory.releasePrevious(postgres)
-        let layout = try #require(try PageScan.Layout(open(), until: context.deadline))
+        let layout = try #require(try PageScan.ChecksumParameters(open(), until: context.deadline))
         var search = DamageSearch()
         try search.advance(
             under: try #require(Postmaster.find(postgres)), layout, checksClone: true, until: .never)

@@ -24,7 +24,7 @@ import Testing
                     """
                 _ = try app.query(trap, until: Deadline.after(.seconds(5)))
                 try a.perform(.configure(a.configuration(asPrimary: true)))
-                #expect(a.attempt(.tendSlots(SlotCare([]))).result.failure == nil)
+                #expect(a.attempt(.tendSlots(SlotMaintenancePlan([]))).result.failure == nil)
                 #expect(try a.sql("select rolsuper from pg_roles where rolname = 'app'") == "f")
             }
         }

@@ -17,7 +17,7 @@ import Testing
                     mkdir -p pg_tblspc ../data.previous/pg_tblspc ../fast/PG_15_1; ln -s fast ../alias
                     ln -s "$PWD/../fast" ../data.previous/pg_tblspc/7; ln -s "$PWD/../alias" pg_tblspc/7
                     """)
-                let previous = PreviousData(instance: node.postgres)
+                let previous = PreviousDataDirectory(instance: node.postgres)
                 for mode in ["000", "400"] {
                     try node.shell("chmod \(mode) pg_tblspc")
                     #expect(throws: (any Error).self) { try previous.remove(version: "15") }
@@ -43,8 +43,10 @@ import Testing
                 let node = try Instance("a")
                 let instance = node.postgres
                 try Files.makeDirectory(instance.dataDirectory)
-                #expect(try KeptSettings(of: instance).values.isEmpty && instance.releaseNotes().isEmpty)
-                for name in [KeptSettings.fileName, "RELEASED"] {
+                #expect(
+                    try PreservedAdoptedSettings(of: instance).values.isEmpty
+                        && instance.releaseNotes().isEmpty)
+                for name in [PreservedAdoptedSettings.fileName, "RELEASED"] {
                     try Files.makeDirectory(instance.data(name))
                 }
                 #expect(throws: SystemError.self) { try ManagedSettings(instance: instance).arguments }

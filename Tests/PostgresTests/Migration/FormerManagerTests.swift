@@ -27,8 +27,8 @@ import Testing
                 listenAddresses: "", clusterName: "", adminRole: "")
         }
 
-        func manager(_ assigned: [String: String] = [:]) throws -> FormerManager {
-            try FormerManager(old: old, session: nil, assigned: assigned)
+        func manager(_ assigned: [String: String] = [:]) throws -> FormerHAManager {
+            try FormerHAManager(old: old, session: nil, assigned: assigned)
         }
 
         /// Whether a program with this name and these arguments is an obstacle.
@@ -108,7 +108,7 @@ import Testing
         for name in ["before-matriarch", "before-matriarch.2"] {
             try Files.makeDirectory("\(place.data)/\(name)")
         }
-        try FormerManager.setFilesAside(in: place.old)
+        try FormerHAManager.setFilesAside(in: place.old)
         #expect(
             try Files.list(place.data + "/before-matriarch.2").sorted() == [
                 "patroni.dynamic.json", "postgresql.base.conf",
@@ -124,10 +124,10 @@ import Testing
             try etc.write("", to: name)
         }
         try etc.write("#REPMGRD_ENABLED=yes\nREPMGRD_ENABLED=no\n", to: "default/repmgrd")
-        #expect(try Manager.patroni.enabledUnits(in: etc.path) == ["patroni@15-main.service"])
-        #expect(try Manager.repmgr.enabledUnits(in: etc.path) == [])
+        #expect(try HAManagerKind.patroni.enabledUnits(in: etc.path) == ["patroni@15-main.service"])
+        #expect(try HAManagerKind.repmgr.enabledUnits(in: etc.path) == [])
         try etc.write("# on\nREPMGRD_ENABLED=yes\n", to: "default/repmgrd")
-        #expect(try Manager.repmgr.enabledUnits(in: etc.path) == ["repmgrd.service"])
+        #expect(try HAManagerKind.repmgr.enabledUnits(in: etc.path) == ["repmgrd.service"])
     }
 
     @Test(.requiresPostgres) func sessionsTellOfOtherMachinesAndSlotsGoWhenTheirStandbysHaveJoined() async {
@@ -144,7 +144,7 @@ import Testing
                 for node in [b, a] {
                     try node.directory.write(json, to: "data/patroni.dynamic.json")
                     try node.perform(.stop(bound: .seconds(60)))
-                    try FormerManager(old: node.postgres, session: nil, assigned: [:]).tidy()
+                    try FormerHAManager(old: node.postgres, session: nil, assigned: [:]).tidy()
                 }
                 try a.arm()
                 try a.perform(.startPrimary(a.configuration(asPrimary: true)))
@@ -163,7 +163,7 @@ import Testing
 
     private static func expectObstacles(_ primary: Instance) throws {
         func obstacles() throws -> [String] {
-            try FormerManager(old: primary.postgres, session: try primary.open(), assigned: [:]).obstacles()
+            try FormerHAManager(old: primary.postgres, session: try primary.open(), assigned: [:]).obstacles()
         }
         #expect(try obstacles() == [])
         try primary.directory.write("{}", to: "data/patroni.dynamic.json")
@@ -176,8 +176,8 @@ import Testing
     private static func expectDrops(_ primary: Instance, member: String) throws {
         func round(_ joined: [String], reached: Bool = true) throws -> String {
             let here = reached ? try primary.position : nil
-            let goals = joined.map { SlotGoal(slot: $0, reached: here, streamsElsewhere: true) }
-            return try primary.complete(.tendSlots(SlotCare(goals)))
+            let goals = joined.map { PhysicalSlotTarget(slot: $0, reached: here, streamsElsewhere: true) }
+            return try primary.complete(.tendSlots(SlotMaintenancePlan(goals)))
         }
         #expect(try round([member], reached: false) == "")
         #expect(try round([member]).contains("slot b was dropped"))

@@ -47,7 +47,7 @@ import Testing
         #expect(try stage.text(of: "00000002.history").contains("a dead branch"))
         #expect(try stage.text(of: "00000004.history").hasPrefix("1\t"))
         #expect(try stage.text(of: "00000005.history").hasPrefix("# burnt"))
-        #expect(try ArchiveMarks(c.context.wal).ready().allSatisfy { $0.hasPrefix("00000006") })
+        #expect(try ArchiveStatusFiles(c.context.wal).ready().allSatisfy { $0.hasPrefix("00000006") })
     }
 
     @Test(.requiresPostgres) func whatTwoPrimariesLeftIsArchivedByAGuardedCommand() async {
@@ -77,7 +77,7 @@ import Testing
                 try b.takeOver(from: a, as: 2)
                 try #require(try b.sql("select timeline_id from pg_control_checkpoint()") == "1")
                 let run = BackupRun(try #require(b.backup), b.postgres)
-                #expect(try run.take(.full, isWanted: { true }, onProgress: { _ in }).hasSuffix("F"))
+                #expect(try run.handleLogLine(.full, isWanted: { true }, onProgress: { _ in }).hasSuffix("F"))
             }
         }
     }
@@ -99,7 +99,7 @@ import Testing
                 try stage.open()
                 try b.arm()
                 _ = try b.promote(PromotionPlan(timeline: 2, skip: []))
-                let marks = ArchiveMarks(b.context.wal)
+                let marks = ArchiveStatusFiles(b.context.wal)
                 _ = try waitFor("the archiver is idle") { try marks.ready().isEmpty ? true : nil }
 
                 // The archiver has nothing to fail on, so only the refusals show the outage.
@@ -183,7 +183,8 @@ import Testing
                 let from = try a.position
                 try Files.replace(stage.place + "/hangs", "")
                 let name = try a.fillSegment()
-                let round = ArchiveRound(plan: ArchivePlan(from: from), failingTime: .milliseconds(200))
+                let round = ArchiveMaintenanceRun(
+                    plan: ArchivePlan(from: from), failingTime: .milliseconds(200))
                 let told = try waitFor("the hang is told") { try round.run(in: a.context).failure }
                 #expect(told.contains(name))
                 #expect(try a.round(from: from).upTo <= from)

@@ -103,7 +103,7 @@ import Testing
                 try a.sql("update pg_database set datcollate = 'xx_XX' where datname = 'sorted'")
                 try a.sql("update pg_collation set collcollate = 'xx_XX' where collname = 'POSIX'")
                 func lacks(_ node: Instance) throws -> String {
-                    let needs = CatalogNeeds(instance: node.postgres, source: try a.open())
+                    let needs = CatalogPrerequisiteCheck(instance: node.postgres, source: try a.open())
                     return try needs.lacks().map(\.text).joined(separator: "\n")
                 }
                 #expect(try lacks(b) == "the locale xx_XX (database sorted)")

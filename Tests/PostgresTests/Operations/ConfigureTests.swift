@@ -99,8 +99,8 @@ import Testing
                 try a.perform(.startPrimary(a.configuration(asPrimary: true)))
                 try a.perform(.configure(a.configuration(asPrimary: true)))
                 // By the agent that has seen the right one, too.
-                let configure = PostgresOrder.configure(a.configuration(asPrimary: true))
-                for order in [configure, .tendSlots(SlotCare([]))] {
+                let configure = PostgresOperation.configure(a.configuration(asPrimary: true))
+                for order in [configure, .tendSlots(SlotMaintenancePlan([]))] {
                     try a.sql("alter role repluser password 'other'")
                     try a.perform(order)
                     _ = try a.openRemote("repluser", Instance.credentials.replicationPassword)

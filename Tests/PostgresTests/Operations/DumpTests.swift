@@ -41,7 +41,7 @@ import Testing
             onRealPostgres {
                 let a = try Instance("a")
                 try a.found()
-                try FunctionUpkeep.exposeForUpgrade(a.postgres)
+                try FunctionMaintenance.exposeForUpgrade(a.postgres)
                 try a.sql("create role reader")
                 for name in ["plain", "granted", "shared", "changed"] { try a.sql("create database \(name)") }
                 try a.run("create view v as \(Self.call)", in: "plain")
@@ -93,7 +93,7 @@ import Testing
                 let options = ["--role=app", "--no-owner", "--no-acl"]
                 try a.dump("postgres", ["--format=custom"])
                 try a.restore(into: "new", options)
-                try FunctionUpkeep.exposeForUpgrade(a.postgres)
+                try FunctionMaintenance.exposeForUpgrade(a.postgres)
                 try a.dump("postgres", ["--format=custom"])
                 try a.restore(into: "old", options)
                 try a.completeUpkeep()
@@ -179,7 +179,7 @@ extension Instance {
 
     /// On a busy machine one round may not reach all databases.
     fileprivate func completeUpkeep() throws {
-        var upkeep = FunctionUpkeep(instance: postgres)
+        var upkeep = FunctionMaintenance(instance: postgres)
         let count = try #require(try sql("select count(*) from pg_database").flatMap { Int($0) })
         for _ in 0..<count { upkeep.round() }
     }

@@ -34,7 +34,7 @@ import Testing
 
                 // No way in is no death: the role is told from the files.
                 try Files.replaceDurably(
-                    AccessRules.hbaFile(a.postgres), Array("local all all reject\n".utf8))
+                    AccessFileGenerator.hbaFile(a.postgres), Array("local all all reject\n".utf8))
                 try postmaster.signal(SIGHUP)
                 _ = try waitFor("nobody gets in") { (try? a.sql("select 1")) == nil ? true : nil }
                 _ = try ProcessTable.children(of: postmaster.entry.pid)
@@ -42,7 +42,9 @@ import Testing
                     .compactMap { try ProcessHandle($0) }.map { try $0.signal(SIGTERM) }
                 driver.await("it is alive without a session") { $0.state == .primary && $0.position == nil }
                 #expect(try driver.perform(.stop(bound: .seconds(20))).report.state == .stopped)
-                driver.await("it is reported as stopped") { $0.state == .stopped && $0.settled != nil }
+                driver.await("it is reported as stopped") {
+                    $0.state == .stopped && $0.finalWALPosition != nil
+                }
                 driver.stop()
             }
         }
@@ -56,14 +58,14 @@ import Testing
                 try stage.close()
                 try a.write(1)
                 try a.perform(.stop(bound: .seconds(20)))
-                let marks = ArchiveMarks(a.context.wal)
+                let marks = ArchiveStatusFiles(a.context.wal)
                 let left = try marks.ready()
                 #expect(!left.isEmpty)
                 // The start must end while the archive still hangs.
                 try stage.open()
                 try Files.replace(stage.place + "/hangs", "")
                 let driver = try Driver(a)
-                let start = PostgresOrder.startStandby(a.configuration(asPrimary: false, timeline: 1))
+                let start = PostgresOperation.startStandby(a.configuration(asPrimary: false, timeline: 1))
                 #expect(try driver.perform(start).result == .done)
                 #expect(try marks.ready() == left)
                 try Files.removeDurably(stage.place + "/hangs")
@@ -113,7 +115,7 @@ private final class Driver: Sendable {
         var last: PostgresReport? { list.withLock { $0.last } }
     }
 
-    func perform(_ order: PostgresOrder) throws -> PostgresOutcome {
+    func perform(_ order: PostgresOperation) throws -> PostgresOutcome {
         let job = state.withLock { state in
             state.outcome = nil
             state.nextJob += 1

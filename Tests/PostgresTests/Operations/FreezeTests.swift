@@ -17,10 +17,10 @@ import Testing
                 try b.catchUp(with: a)
                 let frozen = try b.perform(.freeze)
                 #expect(frozen.gate == .closed)
-                let settled = try #require(frozen.settled)
-                #expect(settled == Position(timeline: 1, lsn: try a.position))
+                let settled = try #require(frozen.finalWALPosition)
+                #expect(settled == WALPosition(timeline: 1, lsn: try a.position))
                 try a.write(2)
-                #expect(b.report.settled == settled)
+                #expect(b.report.finalWALPosition == settled)
                 _ = try waitFor("nobody streams") { a.report.standbys.isEmpty ? true : nil }
                 let postmaster = try b.guardEndpoint.state().postmaster
                 try b.perform(.follow(b.upstream(a, timeline: 1)))
@@ -28,7 +28,7 @@ import Testing
                 #expect(try b.guardEndpoint.state().postmaster == postmaster)
                 #expect(b.report.streamingName == b.member.synchronousName)
                 #expect(b.report.streamingFrom == "127.0.0.1:\(a.postgres.port)")
-                #expect(b.report.settled == nil)
+                #expect(b.report.finalWALPosition == nil)
             }
         }
     }
@@ -44,12 +44,12 @@ import Testing
                 let frozen = try b.perform(.freeze)
                 #expect(frozen.gate == .closed)
                 // What was received but not replayed counts: it may have been acknowledged.
-                #expect(frozen.settled == Position(timeline: 1, lsn: try a.position))
+                #expect(frozen.finalWALPosition == WALPosition(timeline: 1, lsn: try a.position))
                 #expect(frozen.replayed ?? .zero < (try a.position))
                 let acknowledged = try a.position
                 try a.write(2)
                 _ = try waitFor("nobody streams") { a.report.standbys.isEmpty ? true : nil }
-                #expect(b.report.settled?.lsn == acknowledged)
+                #expect(b.report.finalWALPosition?.lsn == acknowledged)
             }
         }
     }
@@ -67,7 +67,7 @@ import Testing
                 try b.catchUp(with: a)
                 let frozen = try b.perform(.freeze)
                 #expect(frozen.gate == .closed)
-                #expect(frozen.settled?.lsn == (try a.position))
+                #expect(frozen.finalWALPosition?.lsn == (try a.position))
                 func ask() throws { _ = try reader.query("select 1", until: Deadline.after(.seconds(5))) }
                 try ask()
                 // What is frozen already is asked again when its replay is to go on.
@@ -106,9 +106,9 @@ import Testing
                 try b.sql("alter system reset recovery_min_apply_delay")
                 try b.sql("select pg_reload_conf()")
                 _ = try waitFor("the reader is in the way") { b.report.isReplayHeldUp ? true : nil }
-                #expect(b.report.settled == nil)
-                let settled = try waitFor("it settles") { try b.perform(.freeze).settled }
-                #expect(settled == Position(timeline: 1, lsn: end))
+                #expect(b.report.finalWALPosition == nil)
+                let settled = try waitFor("it settles") { try b.perform(.freeze).finalWALPosition }
+                #expect(settled == WALPosition(timeline: 1, lsn: end))
                 withExtendedLifetime(reader) {}
             }
         }
@@ -123,9 +123,9 @@ import Testing
                 let before = try a.position
                 try b.kill()
                 #expect(b.report.state == .stopped)
-                #expect(b.report.settled == nil)
+                #expect(b.report.finalWALPosition == nil)
                 try b.perform(.startStandby(b.configuration(asPrimary: false, timeline: 1)))
-                #expect(try b.awaitSettled() == Position(timeline: 1, lsn: before))
+                #expect(try b.awaitSettled() == WALPosition(timeline: 1, lsn: before))
                 // Nothing has come in since the start, so Postgres itself does not know this position.
                 #expect(try b.sql("select pg_last_wal_receive_lsn()") == nil)
             }
@@ -149,15 +149,15 @@ import Testing
                 // The first answer is the true one: what was replayed so far is not where the WAL ends.
                 let statusQuery = StatusQuery(b.postgres)
                 var pendingAnswers = 0
-                let settled = try waitFor("the backlog is replayed") { () -> Position? in
+                let settled = try waitFor("the backlog is replayed") { () -> WALPosition? in
                     guard let report = statusQuery.look() else { return nil }
-                    if report.settled == nil, report.replayed != nil {
+                    if report.finalWALPosition == nil, report.replayed != nil {
                         pendingAnswers += 1
                         #expect([lastRecordEnd, end].contains(report.endInFiles?.lsn))
                     }
-                    return report.settled
+                    return report.finalWALPosition
                 }
-                #expect(settled == Position(timeline: 1, lsn: end))
+                #expect(settled == WALPosition(timeline: 1, lsn: end))
                 #expect(pendingAnswers > 0, "the backlog was replayed before anybody could ask")
             }
         }
@@ -170,9 +170,9 @@ import Testing
                 try a.write(1)
                 let stopped = try a.perform(.stop(bound: .seconds(30)))
                 #expect(stopped.state == .stopped)
-                let settled = try #require(stopped.settled)
+                let settled = try #require(stopped.finalWALPosition)
                 let frozen = try b.perform(.freeze)
-                #expect(frozen.settled == settled)
+                #expect(frozen.finalWALPosition == settled)
                 // And where the stopped one itself comes to, as a standby.
                 try a.perform(.startStandby(a.configuration(asPrimary: false, timeline: 1)))
                 #expect(try a.awaitSettled() == settled)
@@ -192,11 +192,11 @@ import Testing
                 try b.sql("alter system set \(command)")
                 try b.sql("select pg_reload_conf()")
                 let frozen = try b.perform(.freeze)
-                #expect(frozen.settled != nil)
+                #expect(frozen.finalWALPosition != nil)
                 // A startup process that has an archive asks it first for whatever comes next.
                 try b.kill()
                 try b.perform(.startStandby(b.configuration(asPrimary: false, timeline: 1)))
-                #expect(try b.awaitSettled() == frozen.settled)
+                #expect(try b.awaitSettled() == frozen.finalWALPosition)
                 #expect(!Files.exists(trace))
             }
         }

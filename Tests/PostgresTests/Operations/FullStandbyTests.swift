@@ -9,7 +9,7 @@ struct FullStandbyTests {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
                 let (a, b) = try Instance.withStandby()
-                var room = RoomPlan(
+                var room = DiskCleanupPlan(
                     path: b.postgres.dataDirectory, isDataValid: false, checkpoints: false, onlyWriter: nil)
                 room.source = b.upstream(a, timeline: 1, valid: false)
                 #expect(b.attempt(.makeRoom(room)).fitsClone == true)

@@ -22,7 +22,9 @@ import Testing
                     .fetchSlots(SlotFetchPlan(source: b.upstream(a, timeline: 1), slots: ["app", "extra"])))
                 try restart(b, following: a)
                 #expect(
-                    try tended(b).logical.map(\.copy) == [SlotCopy(provenIn: nil), SlotCopy(provenIn: nil)])
+                    try tended(b).logical.map(\.copy) == [
+                        SlotCopyState(provenIn: nil), SlotCopyState(provenIn: nil),
+                    ])
                 #expect(try b.sql("show hot_standby_feedback") == "on")
                 for _ in 0..<3 { try relay.pass() }
 
@@ -30,7 +32,7 @@ import Testing
                 try b.catchUp(with: a)
                 try promote(b, over: a)
                 #expect(try changes(b, "app") == (first..<relay.last).map(String.init))
-                #expect(try SlotRecord.read(b.postgres).copies.isEmpty)
+                #expect(try SlotCopyRegistry.read(b.postgres).copies.isEmpty)
                 #expect(
                     try b.sql("select count(*) from pg_replication_slots where slot_name = 'extra'") == "0")
             }
@@ -51,7 +53,7 @@ import Testing
                 _ = try a.sql("select * from pg_logical_slot_get_changes('app', null, null)")
                 let there = try #require(try tended(a).logical.first { $0.name == "app" })
                 try b.catchUp(with: a)
-                var care = SlotCare([])
+                var care = SlotMaintenancePlan([])
                 care.advance = [.init(slot: "app", database: "postgres", to: there.confirmed)]
                 care.drop = ["gone", "a_users_own"]
                 #expect(try tended(b, care).logical.map(\.confirmed) == [there.confirmed])
@@ -70,8 +72,8 @@ import Testing
                     try a.sql("show wal_level") == (a.postgres.version.major < 19 ? "logical" : "replica"))
                 #expect(
                     try tended(a).logical.map(\.copy) == [
-                        SlotCopy(provenIn: SlotRecord.formerPrimary),
-                        SlotCopy(provenIn: SlotRecord.formerPrimary),
+                        SlotCopyState(provenIn: SlotCopyRegistry.formerPrimary),
+                        SlotCopyState(provenIn: SlotCopyRegistry.formerPrimary),
                     ])
             }
         }
@@ -148,7 +150,7 @@ import Testing
     ])
     func consumersWaitOnlyForSlotsThatCanAdvance(wish: String, expected: String) {
         let standbys = ["b", "c", "far"].map {
-            SlotCare.Standby(slot: "matriarch_\($0)", mayLead: $0 != "far")
+            SlotMaintenancePlan.StandbySlot(slot: "matriarch_\($0)", mayLead: $0 != "far")
         }
         let present = standbys.map(\.slot) + ["matriarch_away", "own"]
         #expect(SlotSettings.awaited(wish, present: present, standbys: standbys) == expected)
@@ -223,7 +225,9 @@ private func restart(_ b: Instance, following a: Instance) throws {
     try b.awaitStreaming()
 }
 
-private func tended(_ node: Instance, _ care: SlotCare = SlotCare([])) throws -> SlotReport {
+private func tended(_ node: Instance, _ care: SlotMaintenancePlan = SlotMaintenancePlan([])) throws
+    -> SlotReport
+{
     let outcome = node.attempt(.tendSlots(care))
     if let reason = outcome.reason { throw OrderFailed(node: "\(node.member.id)", reason: reason) }
     return try #require(outcome.slots)
@@ -238,7 +242,7 @@ private func prove(_ b: Instance, _ name: String, against a: Instance) throws {
     let era = try #require(theirs.era)
     _ = try waitFor("\(name) is proven") {
         let own = try #require(try tended(b).logical.first { $0.name == name })
-        var care = SlotCare([])
+        var care = SlotMaintenancePlan([])
         if own.catalogXmin.isAtLeast(slot.catalogXmin) {
             care.marks = [.init(slot: name, provenIn: era)]
         } else {

@@ -7,8 +7,8 @@ import Testing
 @testable import Supervision
 
 @Suite(.serialized) struct MakeRoomTests {
-    private static func order(on directory: String) -> PostgresOrder {
-        .makeRoom(RoomPlan(path: directory, isDataValid: true, checkpoints: false, onlyWriter: nil))
+    private static func order(on directory: String) -> PostgresOperation {
+        .makeRoom(DiskCleanupPlan(path: directory, isDataValid: true, checkpoints: false, onlyWriter: nil))
     }
 
     @Test(.requiresPostgres, .requiresRoot) func aRepositoryCloneGoesOnWithoutRoomForADirectory() async {

@@ -28,7 +28,8 @@ import Testing
                 try expect("on")
                 segments.follow(b.report, expectsSwitchover: true)
                 #expect(
-                    try !Files.readText(Gate(instance: b.postgres).settingsFile).contains("wal_init_zero"))
+                    try !Files.readText(WALReceiverGate(instance: b.postgres).settingsFile).contains(
+                        "wal_init_zero"))
             }
         }
     }
@@ -83,10 +84,10 @@ import Testing
             onRealPostgres {
                 let (a, b, c) = try Instance.withTwoStandbys()
                 try a.write(1)
-                let end = try #require(try a.perform(.stop(bound: .seconds(30))).settled)
+                let end = try #require(try a.perform(.stop(bound: .seconds(30))).finalWALPosition)
                 try b.perform(.freeze)
                 try c.perform(.freeze)
-                #expect(b.report.settled == end)
+                #expect(b.report.finalWALPosition == end)
                 try b.arm()
                 let opened = try b.promote(PromotionPlan(timeline: 5, skip: [2, 3, 4]))
                 #expect(opened.timeline == 5)
@@ -107,7 +108,7 @@ import Testing
                     #expect(try standby.sql("show wal_init_zero") == "on")
                 }
                 // What is frozen now is known to be on the new timeline, and a restart knows it too.
-                let frozen = try #require(try c.perform(.freeze).settled)
+                let frozen = try #require(try c.perform(.freeze).finalWALPosition)
                 #expect(frozen.timeline == 5)
                 // A primary writes records of its own accord, too.
                 #expect((written...(try b.position)).contains(frozen.lsn))
@@ -131,7 +132,7 @@ import Testing
                 try b.perform(.configure(b.configuration(asPrimary: true)))
                 try a.perform(.startStandby(a.configuration(asPrimary: false, timeline: 2)))
                 // By hand: on a slow machine a follow does not wait for the segment.
-                try Gate(instance: a.postgres).open(to: a.upstream(b, timeline: 2), isSparse: true)
+                try WALReceiverGate(instance: a.postgres).open(to: a.upstream(b, timeline: 2), isSparse: true)
                 try a.sql("select pg_reload_conf()")
                 // Not `write`, which fills the segment.
                 try b.sql("create table flushed ()")
@@ -157,7 +158,7 @@ import Testing
                 try a.write(1)
                 try b.catchUp(with: a)
                 try a.kill()
-                let end = try #require(try b.perform(.freeze).settled)
+                let end = try #require(try b.perform(.freeze).finalWALPosition)
                 try b.arm()
                 let opened = try b.promote(PromotionPlan(timeline: 2, skip: []))
                 try b.kill()
@@ -183,7 +184,7 @@ import Testing
                 try a.write(1)
                 try b.catchUp(with: a)
                 try a.kill()
-                let end = try #require(try b.perform(.freeze).settled)
+                let end = try #require(try b.perform(.freeze).finalWALPosition)
                 try b.arm()
                 try b.sql("select pg_promote(false)")
                 let wal = WALDirectory(b.postgres.dataDirectory)
@@ -206,8 +207,8 @@ import Testing
                 try a.sql("checkpoint")
                 for standby in [b, c] { try standby.catchUp(with: a) }
                 try a.kill()
-                let end = try #require(try b.perform(.freeze).settled)
-                #expect(try c.perform(.freeze).settled == end)
+                let end = try #require(try b.perform(.freeze).finalWALPosition)
+                #expect(try c.perform(.freeze).finalWALPosition == end)
                 try c.arm()
                 #expect(try c.promote(PromotionPlan(timeline: 2, skip: [])).switchLSN == end.lsn)
                 // What a walreceiver leaves that was cut before it had the first segment up to the branch.
@@ -251,7 +252,7 @@ import Testing
                 let end = try a.position
                 try a.kill()
                 let frozen = try b.perform(.freeze)
-                #expect(frozen.settled?.lsn == end)
+                #expect(frozen.finalWALPosition?.lsn == end)
                 #expect(try #require(frozen.replayed).behind(end) > 200_000_000)
                 try b.arm()
                 let promoted = try b.promote(PromotionPlan(timeline: 2, skip: []))
@@ -324,7 +325,7 @@ import Testing
         await #expect(processExitsWith: .success) {
             onRealPostgres {
                 let (a, b) = try Instance.withStandby(); defer { withExtendedLifetime(a) {} }
-                let plan = PostgresOrder.promote(PromotionPlan(timeline: 2, skip: []))
+                let plan = PostgresOperation.promote(PromotionPlan(timeline: 2, skip: []))
                 #expect(b.attempt(plan).reason?.contains("because it has no lease") == true)
                 try b.arm()
                 #expect(b.attempt(plan).reason?.contains("has stopped receiving WAL") == true)

@@ -62,7 +62,7 @@ import Testing
                 #expect(!found.contains(recycled) && !found.contains(fork))
                 // Siblings and the archive may still need these after a promotion.
                 #expect(own.count >= 2 && found.isSuperset(of: own))
-                let marks = ArchiveMarks(WALDirectory(a.postgres.dataDirectory))
+                let marks = ArchiveStatusFiles(WALDirectory(a.postgres.dataDirectory))
                 #expect(try marks.ready().allSatisfy { $0.hasSuffix(".history") })
                 #expect(found.sorted().dropLast().allSatisfy(marks.isDone))
                 try split.expectFollowing()
@@ -82,7 +82,8 @@ import Testing
                 }
                 var complete: [String] = []
                 let prefetch = WALPrefetch(
-                    instance: a.postgres, plan: split.plan, segmentBytes: size, renewal: LoginRenewal())
+                    instance: a.postgres, plan: split.plan, segmentBytes: size,
+                    renewal: RenewableCredentials())
                 try prefetch.during {
                     for value in 1...2 {
                         try b.sql("insert into t values (\(value))")
@@ -109,7 +110,7 @@ import Testing
                 // The rewind tells its progress on this thread.
                 nonisolated(unsafe) let b = split.b
                 let steps = Mutex([
-                    ("left to fetch", PostgresOrder.stop(bound: .seconds(30))),
+                    ("left to fetch", PostgresOperation.stop(bound: .seconds(30))),
                     ("retrying to fetch WAL", .startPrimary(b.configuration(asPrimary: true, timeline: 3))),
                 ])
                 let context = split.a.context(Cancellation()) { message in
@@ -250,7 +251,7 @@ import Testing
 struct Split {
     let a: Instance
     let b: Instance
-    let divergence: Divergence
+    let divergence: WALDivergence
 
     /// - Parameter segmentsBefore: how much WAL lies between the last common checkpoint and the fork.
     /// - Parameter prepare: is called for each member before it has data.
@@ -276,7 +277,7 @@ struct Split {
         try a.kill()
         try a.perform(.startStandby(a.configuration(asPrimary: false, timeline: 3)))
         let end = try a.awaitSettled()
-        divergence = Divergence(fork: Position(timeline: 1, lsn: opened.switchLSN), end: end)
+        divergence = WALDivergence(fork: WALPosition(timeline: 1, lsn: opened.switchLSN), end: end)
         try a.perform(.stop(bound: .seconds(30)))
     }
 

@@ -66,10 +66,13 @@ import Testing
                 try a.found()
                 var configuration = a.configuration(asPrimary: true)
                 configuration.credentials.replicationPassword = "rotated"
-                #expect(try a.notes(of: [.configure(configuration), .tendSlots(SlotCare([]))]) == [])
+                #expect(
+                    try a.notes(of: [.configure(configuration), .tendSlots(SlotMaintenancePlan([]))]) == [])
                 #expect(a.letsIn("repluser", "rotated"))
                 try a.sql("alter role repluser password 'by hand'")
-                #expect(try a.notes(of: [.tendSlots(SlotCare([]))]).joined().contains("changed by hand"))
+                #expect(
+                    try a.notes(of: [.tendSlots(SlotMaintenancePlan([]))]).joined().contains(
+                        "changed by hand"))
                 #expect(a.letsIn("repluser", "rotated"))
             }
         }
@@ -90,7 +93,7 @@ import Testing
                     try AgentDatabase(instance: server.postgres).remember(by: server.open(), until: deadline)
                 }
                 let files = [a, b].flatMap {
-                    [AccessRules.hbaFile($0.postgres), AccessRules.identFile($0.postgres)]
+                    [AccessFileGenerator.hbaFile($0.postgres), AccessFileGenerator.identFile($0.postgres)]
                 }
                 let before = try files.map { try Files.readText($0) }
                 for lock in ["nologin", "nosuperuser"] {
@@ -101,7 +104,8 @@ import Testing
                     #expect(try b.postgres.openSession(until: deadline).user == "The boss")
                     try b.perform(.configure(b.configuration(asPrimary: false)))
                     #expect(
-                        try a.notes(of: [.tendSlots(SlotCare([]))]).joined().contains("can log in as"))
+                        try a.notes(of: [.tendSlots(SlotMaintenancePlan([]))]).joined().contains(
+                            "can log in as"))
                     waitUntil("the standby takes the role") { (try? b.open()) != nil }
                 }
                 #expect(try files.map { try Files.readText($0) } == before)
@@ -157,17 +161,19 @@ extension Instance {
     fileprivate func rotated(_ revision: Int, _ password: String) -> ManagedConfiguration {
         var configuration = configuration(asPrimary: true)
         configuration.credentials.operatorPassword = password
-        configuration.security = Security(key: String(repeating: "a", count: 64))
+        configuration.security = SecurityConfiguration(key: String(repeating: "a", count: 64))
         configuration.security?.operatorPasswordRevision = revision
         return configuration
     }
 
     fileprivate func maintainAsNewAgent(_ configuration: ManagedConfiguration) throws -> [String] {
-        try notes(of: [.configure(configuration), .tendSlots(SlotCare([]))], verified: Verified())
+        try notes(
+            of: [.configure(configuration), .tendSlots(SlotMaintenancePlan([]))], verified: OperationCache())
     }
 
     /// Carries orders out that must succeed, and returns what they report to the operator.
-    fileprivate func notes(of orders: [PostgresOrder], verified: Verified? = nil) throws -> [String] {
+    fileprivate func notes(of orders: [PostgresOperation], verified: OperationCache? = nil) throws -> [String]
+    {
         let notes = Mutex<[String]>([])
         let context = OperationContext(
             instance: postgres, guardEndpoint: guardEndpoint, verified: verified ?? self.verified,

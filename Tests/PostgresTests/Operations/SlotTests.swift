@@ -24,10 +24,11 @@ import Testing
                 _ = try waitFor("nobody streams") { try a.sql(idle) == "0" ? true : nil }
                 let here = try #require(try a.sql("select pg_current_wal_insert_lsn()").flatMap { LSN($0) })
 
-                try a.perform(.tendSlots(SlotCare([SlotGoal(slot: name, reached: here)])))
+                try a.perform(
+                    .tendSlots(SlotMaintenancePlan([PhysicalSlotTarget(slot: name, reached: here)])))
                 #expect(try a.sql(slot) == name, "it may come back")
-                let elsewhere = SlotGoal(slot: name, reached: here, streamsElsewhere: true)
-                try a.perform(.tendSlots(SlotCare([elsewhere])))
+                let elsewhere = PhysicalSlotTarget(slot: name, reached: here, streamsElsewhere: true)
+                try a.perform(.tendSlots(SlotMaintenancePlan([elsewhere])))
                 #expect(try a.sql(slot) == nil)
                 let kept = "from pg_replication_slots where slot_name = '\(name)'"
                 #expect(try a.sql("select restart_lsn <= '\(here)' \(kept)") == "t")
@@ -58,16 +59,18 @@ import Testing
                     b.report.replayed.flatMap { $0 > before ? $0 : nil }
                 }
                 let goals = [
-                    SlotGoal(slot: "matriarch_a", reached: replayed),
-                    SlotGoal(slot: "matriarch_c", reached: nil),
-                    SlotGoal(slot: "matriarch_gone", reached: replayed),
+                    PhysicalSlotTarget(slot: "matriarch_a", reached: replayed),
+                    PhysicalSlotTarget(slot: "matriarch_c", reached: nil),
+                    PhysicalSlotTarget(slot: "matriarch_gone", reached: replayed),
                 ]
-                try b.perform(.tendSlots(SlotCare(goals)))
+                try b.perform(.tendSlots(SlotMaintenancePlan(goals)))
                 #expect(try place("matriarch_a") == replayed)
                 #expect(try place("matriarch_c") == before, "an unknown position moves nothing")
                 _ = try place("matriarch_gone")
                 // Backwards is no error: the owner was cloned anew, perhaps.
-                try b.perform(.tendSlots(SlotCare([SlotGoal(slot: "matriarch_a", reached: before)])))
+                try b.perform(
+                    .tendSlots(
+                        SlotMaintenancePlan([PhysicalSlotTarget(slot: "matriarch_a", reached: before)])))
                 #expect(try place("matriarch_a") == replayed)
 
                 // The slot of an owner that stays away loses its WAL at the limit, and does not stay lost.
@@ -83,7 +86,7 @@ import Testing
                     _ = try b.sql("checkpoint")
                     return try b.sql(status) == "lost" ? true : nil
                 }
-                try b.perform(.tendSlots(SlotCare(goals)))
+                try b.perform(.tendSlots(SlotMaintenancePlan(goals)))
                 #expect(try ["reserved", "extended"].contains(b.sql(status)))
             }
         }

@@ -91,7 +91,7 @@ import Testing
         let alone = try Instance("c")
         try alone.found()
         let report = try alone.perform(.stop(bound: .zero, flushingTo: b.member.synchronousName))
-        #expect(report.settled != nil, "it was killed although no standby has its commits")
+        #expect(report.finalWALPosition != nil, "it was killed although no standby has its commits")
     }
 
     @Test(.requiresPostgres) func aPromotionDoesNotWaitForRecycledSegments() async {
@@ -156,11 +156,11 @@ import Testing
                 let source = try Instance("b").upstream(a, timeline: 1)
                 let reader = try source.replicationSession(from: a.postgres, until: .after(.seconds(30)))
                 try reader.tryStreaming(
-                    from: Position(timeline: 1, lsn: a.position), until: .after(.seconds(2)))
+                    from: WALPosition(timeline: 1, lsn: a.position), until: .after(.seconds(2)))
                 try a.sql("select pg_logical_emit_message(true, 'test', repeat('x', 60000000))")
                 #expect(try a.sql("select sent_lsn < pg_current_wal_lsn() from pg_stat_replication") == "t")
                 let outcome = withExtendedLifetime(reader) { a.attempt(.stop(bound: .seconds(60))) }
-                #expect(outcome.report.settled != nil, "it was killed")
+                #expect(outcome.report.finalWALPosition != nil, "it was killed")
             }
         }
     }
@@ -190,12 +190,14 @@ import Testing
             }
             kill(slow.pid, SIGCONT)
         }
-        #expect(try a.perform(.stop(bound: .seconds(3), isPatient: true)).settled != nil, "it was killed")
+        #expect(
+            try a.perform(.stop(bound: .seconds(3), isPatient: true)).finalWALPosition != nil, "it was killed"
+        )
         brake.join()
 
         try a.perform(.startPrimary(a.configuration(asPrimary: true)))
         _ = try halted()
-        #expect(try a.perform(.stop(bound: .seconds(2), isPatient: true)).settled == nil)
+        #expect(try a.perform(.stop(bound: .seconds(2), isPatient: true)).finalWALPosition == nil)
     }
 
     @Test(.requiresPostgres) func thePrimarysCompleteSegmentsAreFetchedAndAnOutageIsNoLoss() async {
@@ -222,13 +224,13 @@ import Testing
             instance: b.postgres, wal: b.context.wal, sources: [source],
             systemIdentifier: try #require(a.report.systemIdentifier), segmentBytes: 16 << 20)
         let names = [WALNames.segment(LSN(1 << 40), timeline: 1, segmentBytes: 16 << 20)]
-        #expect(throws: Impossible.self) { try fetcher.fetch(names) }
+        #expect(throws: PermanentFailure.self) { try fetcher.fetch(names) }
         try a.perform(.stop(bound: .seconds(30)))
         for _ in 1...2 { #expect(throws: PostgresError.self) { try fetcher.fetch(names) } }
     }
 
     @Test func aTransferTellsItsTimeLeftAndKeepsItsWordsAtAStandstill() {
-        var pace = TransferPace()
+        var pace = TransferTimeEstimator()
         let said = [(0, 0), (1, 60), (1, 900), (10, 999)].map { (gigabytes: UInt64, seconds: Int) in
             pace.timing(
                 TransferProgress(bytes: gigabytes << 30, total: 10 << 30), at: .zero + .seconds(seconds)

@@ -46,7 +46,7 @@ import Testing
                     member: b.member.id, source: rotated(b.upstream(a, timeline: 1, valid: false)),
                     systemIdentifier: try #require(a.report.systemIdentifier),
                     configuration: b.configuration(asPrimary: false, timeline: 1))
-                var room = RoomPlan(
+                var room = DiskCleanupPlan(
                     path: a.postgres.dataDirectory, isDataValid: false, checkpoints: false, onlyWriter: nil)
                 room.source = plan.source
                 try b.perform(.clone(plan))

@@ -46,9 +46,9 @@ import Testing
                     #expect(words.contains(told), "\(words)")
                 }
                 // A clean stop: the guard is still armed, and the standby that works has the very end.
-                let settled = try #require(outcome.report.settled)
+                let settled = try #require(outcome.report.finalWALPosition)
                 #expect(try a.guardEndpoint.state().epoch != nil)
-                #expect(try b.perform(.freeze).settled == settled)
+                #expect(try b.perform(.freeze).finalWALPosition == settled)
             }
         }
     }
@@ -65,7 +65,7 @@ import Testing
                 let far = [b.member.synchronousName]
                 let outcome = context.outcome(of: .stop(bound: .seconds(30), leavingBehind: far))
                 #expect(outcome.result == .done)
-                #expect(outcome.report.settled != nil, "it did not stop cleanly")
+                #expect(outcome.report.finalWALPosition != nil, "it did not stop cleanly")
                 #expect(told.withLock { $0.isEmpty }, "it was ended for its silence only")
             }
         }
@@ -93,7 +93,7 @@ import Testing
                 try consumer.signal(SIGSTOP)
                 try a.sql("create table t as select 1")
                 let outcome = a.attempt(.stop(bound: .seconds(30)))
-                #expect(outcome.report.settled != nil, "it did not stop cleanly")
+                #expect(outcome.report.finalWALPosition != nil, "it did not stop cleanly")
             }
         }
     }
@@ -143,7 +143,7 @@ import Testing
                 let told = Mutex<[OperationMessage]>([])
                 let context = a.context(Cancellation()) { word in told.withLock { $0.append(word) } }
                 // A drain that went on without clients would never end.
-                let order = PostgresOrder.stop(bound: .seconds(30), draining: .seconds(86_400))
+                let order = PostgresOperation.stop(bound: .seconds(30), draining: .seconds(86_400))
                 #expect(context.outcome(of: order).result == .done)
                 client.join()
                 #expect(told.withLock { $0.isEmpty })
@@ -242,7 +242,7 @@ import Testing
                 let plan = ClonePlan(
                     member: b.member.id, source: b.upstream(a, timeline: 1, valid: false),
                     systemIdentifier: system, configuration: b.configuration(asPrimary: false, timeline: 1))
-                for order in [PostgresOrder.startStandby(plan.configuration), .clone(plan)] {
+                for order in [PostgresOperation.startStandby(plan.configuration), .clone(plan)] {
                     let refused = b.attempt(order)
                     #expect(refused.reason?.contains("process \(pid), which the guard did not") == true)
                 }

@@ -59,7 +59,7 @@ import Testing
                 let a = try Instance("a")
                 try a.found()
                 a.synchronousStandbys = .any(1, ["matriarch:b:b"])
-                let order = PostgresOrder.configure(a.configuration(asPrimary: true))
+                let order = PostgresOperation.configure(a.configuration(asPrimary: true))
                 // In the middle of the proof, which waits for the checkpointer.
                 let checkpointer = try a.process(titled: "checkpointer")
                 try checkpointer.signal(SIGSTOP)
@@ -287,7 +287,7 @@ import Testing
 private final class BackgroundOrder: Sendable {
     private let ended = Mutex<PostgresOutcome?>(nil)
 
-    init(_ instance: Instance, _ order: PostgresOrder) {
+    init(_ instance: Instance, _ order: PostgresOperation) {
         let (postgres, guardEndpoint, verified) = (
             instance.postgres, instance.guardEndpoint, instance.verified
         )

@@ -12,7 +12,7 @@ import Testing
             onRealPostgres {
                 let (a, b) = try Instance.withStandby()
                 let wal = WALDirectory(b.postgres.dataDirectory)
-                let files = WALEnd(wal: wal, timeline: 1, segmentBytes: 16 << 20)
+                let files = WALEndFinder(wal: wal, timeline: 1, segmentBytes: 16 << 20)
                 func segment(after count: UInt64) throws -> String {
                     let lsn = LSN(try a.position.bytes + count * files.segmentBytes)
                     return wal.path + "/"

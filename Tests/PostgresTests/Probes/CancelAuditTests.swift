@@ -17,9 +17,9 @@ private func auditSessions() throws {
     let a = try Instance("a")
     try a.found()
     _ = try a.sql("create table audited (value int) with (autovacuum_enabled = off)")
-    let line = ClientFinder.Line(a.postgres)
+    let line = ClientFinder.LookupSession(a.postgres)
     let (writer, reader, idle) = (try Client(a), try Client(a), try Client(a))
-    func audit(_ between: () throws -> Void) throws -> CancelAudit.Finding {
+    func audit(_ between: () throws -> Void) throws -> CancelAudit.AffectedSessions {
         let mark = try CancelAudit.readMark(line)
         try between()
         return try CancelAudit.compare(mark, try CancelAudit.readBackends(line), line)
@@ -27,22 +27,22 @@ private func auditSessions() throws {
 
     try writer.run("begin", "insert into audited values (1)", "savepoint s")
     try writer.run("insert into audited values (2)")
-    #expect(try audit { try reader.run("select 1") } == CancelAudit.Finding())
+    #expect(try audit { try reader.run("select 1") } == CancelAudit.AffectedSessions())
     let known = try audit {
         try reader.run("select 1")
         try writer.run("commit")
     }
-    #expect(known == CancelAudit.Finding(committed: [writer.port]))
+    #expect(known == CancelAudit.AffectedSessions(committed: [writer.port]))
 
     let aborted = try audit {
         try writer.run("begin", "insert into audited values (3)", "rollback")
     }
-    #expect(aborted == CancelAudit.Finding())
+    #expect(aborted == CancelAudit.AffectedSessions())
     let unknown = try audit {
         try reader.run("select 1")
         try writer.run("insert into audited values (4)")
     }
-    #expect(unknown == CancelAudit.Finding(committed: [writer.port, reader.port]))
+    #expect(unknown == CancelAudit.AffectedSessions(committed: [writer.port, reader.port]))
 
     // Both wait for the lock. Only one has written, and could reach a commit.
     try idle.run("select pg_advisory_lock(1)")
@@ -51,7 +51,7 @@ private func auditSessions() throws {
     _ = try waitFor("both wait") {
         try a.sql("select count(*) from pg_locks where not granted") == "2" ? true : nil
     }
-    #expect(try audit {} == CancelAudit.Finding(running: [writer.port]))
+    #expect(try audit {} == CancelAudit.AffectedSessions(running: [writer.port]))
     try markTogether(a)
 }
 

@@ -136,11 +136,11 @@ struct CollationTests {
             onRealPostgres {
                 let a = try Instance("a")
                 try a.found()
-                func findings() throws -> [Finding] {
+                func findings() throws -> [DiagnosticFinding] {
                     let deadline = Deadline.after(.seconds(30))
                     let session = try a.postgres.openSession(until: deadline)
-                    return try HealthQuestion.findings(
-                        HealthQuestion.collationsInDatabase, by: session, until: deadline)
+                    return try HealthQuery.findings(
+                        HealthQuery.collationsInDatabase, by: session, until: deadline)
                 }
                 #expect(try findings() == [])
                 // Only collations of ICU have a version on every machine, and not each build has ICU.

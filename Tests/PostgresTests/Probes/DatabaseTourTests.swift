@@ -5,7 +5,7 @@ import Testing
 
 @Suite struct DatabaseTourTests {
     @Test func aTourResumesWhereTheLastEnded() {
-        var (tour, visited) = (DatabaseTour(), "")
+        var (tour, visited) = (DatabaseRotation(), "")
         let names = ["a", "b", "c", "d", "e"]
         #expect(tour.run(names, until: .distantPast) { _ in true } == names)
         for _ in 1...3 {

@@ -14,17 +14,17 @@ import Testing
                 try a.found()
                 let watch = try LSNWatch(instance: a.postgres)
                 try watch.start()
-                let answers = Mutex<[WALAnswer]>([])
+                let answers = Mutex<[WALWaitResult]>([])
                 func begin(_ target: LSN?, within time: Duration) {
                     answers.withLock { $0 = [] }
                     watch.ask(target, by: Deadline.after(time)) { said in
                         answers.withLock { $0.append(said) }
                     }
                 }
-                func answer() throws -> WALAnswer {
+                func answer() throws -> WALWaitResult {
                     try waitFor("an answer") { answers.withLock { $0.first } }
                 }
-                func ask(_ target: LSN?, within time: Duration) throws -> WALAnswer {
+                func ask(_ target: LSN?, within time: Duration) throws -> WALWaitResult {
                     begin(target, within: time)
                     return try answer()
                 }
@@ -97,7 +97,7 @@ private func askOnceWhomACancelMeans(_ a: Instance) throws {
 
 /// One session answers there, too, and another one when that has ended.
 private func askWhomCancelsMean(_ a: Instance) throws {
-    let line = ClientFinder.Line(a.postgres)
+    let line = ClientFinder.LookupSession(a.postgres)
     let client = try a.openRemote("postgres", Instance.credentials.operatorPassword)
     for _ in 0..<2 {
         for _ in 0..<3 { #expect(try line.client(of: client.backend)?.host == "127.0.0.1") }

@@ -35,7 +35,7 @@ import Testing
                 withExtendedLifetime(user) {}
 
                 // What a hand on the files does: nobody gets in, and that is no hang.
-                let hba = AccessRules.hbaFile(a.postgres)
+                let hba = AccessFileGenerator.hbaFile(a.postgres)
                 let rules = try Files.readText(hba)
                 try Files.replaceDurably(hba, Array("local all all reject\n".utf8))
                 let postmaster = try #require(Postmaster.find(a.postgres))
@@ -86,10 +86,10 @@ import Testing
 
         try disk.hang()
         defer { try? disk.goOn() }
-        var silence = Silence()
+        var silence = ProbeFailureTimer()
         _ = try waitFor("the watcher sees a silence", every: .milliseconds(100)) {
             let (finding, isExpected) = probe.thread.now
-            silence.look(
+            silence.recordObservation(
                 passed: finding.passedAt, isExpected: isExpected,
                 at: BootClock.now())
             return silence.length > .seconds(3) ? true : nil

@@ -15,7 +15,7 @@ import Testing
                 for instance in [a, b] {
                     let findings = instance.postgres.selfReport(within: .seconds(10))
                     let isQuiet = findings.allSatisfy {
-                        quiet.contains($0.subject) && !$0.needsHands
+                        quiet.contains($0.subject) && !$0.needsOperator
                     }
                     #expect(isQuiet, "\(findings)")
                 }

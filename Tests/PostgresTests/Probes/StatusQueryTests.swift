@@ -18,7 +18,7 @@ import Testing
                 let program =
                     "#!/bin/sh\n\(a.postgres.program("pg_controldata")) \"$@\" | sed s/16777216/131072/\n"
                 try Files.replaceDurably(other.program("pg_controldata"), Array(program.utf8), mode: 0o755)
-                other.programsFile = ProgramsFile(stateDirectory: other.binDirectory, setting: nil)
+                other.programsFile = BinDirectoryRecord(stateDirectory: other.binDirectory, setting: nil)
                 let query = StatusQuery(other)
                 try #require(query.look()?.unusable != nil)
                 try other.programsFile?.write(a.postgres.binDirectory)

@@ -74,8 +74,8 @@ struct ArchiveStage {
 
 extension Instance {
     @discardableResult
-    func hold(_ hold: ArchiveHold) throws -> PostgresOutcome {
-        var care = SlotCare([])
+    func hold(_ hold: ArchiveWALRetention) throws -> PostgresOutcome {
+        var care = SlotMaintenancePlan([])
         care.archiveHold = hold
         let outcome = attempt(.tendSlots(care))
         #expect(outcome.result == .done)

@@ -10,7 +10,7 @@ import Testing
 extension Instance {
     func configuration(with policy: AccessPolicy?) -> ManagedConfiguration {
         var configuration = configuration(asPrimary: true)
-        configuration.security = Security(key: "")
+        configuration.security = SecurityConfiguration(key: "")
         configuration.security?.access = policy
         return configuration
     }
@@ -37,7 +37,8 @@ extension Instance {
     /// The address from which the proxy would connect for this client.
     func alias(of client: String) throws -> String {
         let address = try #require(IPNetwork(address: client))
-        let classes = try Files.readText(ClientClasses.file(postgres)).split(separator: "\n").map { line in
+        let classes = try Files.readText(ClientAddressClasses.file(postgres)).split(separator: "\n").map {
+            line in
             let words = line.split { $0 == " " || $0 == "/" }.map(String.init)
             let (host, length) = (try #require(IPNetwork(address: words[0])), try #require(Int(words[1])))
             return (network: IPNetwork(host.bytes, length: length), alias: words[2])

@@ -29,7 +29,7 @@ extension Instance {
         DataDirectory.releasePrevious(postgres)
     }
 
-    func cloneOrder(from source: Instance, timeline: Timeline = 1) throws -> PostgresOrder {
+    func cloneOrder(from source: Instance, timeline: Timeline = 1) throws -> PostgresOperation {
         .clone(
             ClonePlan(
                 member: member.id, source: upstream(source, timeline: timeline, valid: false),
@@ -39,7 +39,7 @@ extension Instance {
 
     /// Carries out an order that must be done, and returns what it noted.
     @discardableResult
-    func complete(_ order: PostgresOrder) throws -> String {
+    func complete(_ order: PostgresOperation) throws -> String {
         let notes = Mutex("")
         let outcome = context(Cancellation()) { word in
             if case .note(let text) = word { notes.withLock { $0 += text + "\n" } }

@@ -102,7 +102,7 @@ final class Instance {
     var postgres: PostgresInstance
     let guardEndpoint: GuardEndpoint
     private let process: ChildProcess
-    let verified = Verified()
+    let verified = OperationCache()
     var synchronousStandbys = ManagedConfiguration.SynchronousStandbys.none
     var memberAddresses = ["127.0.0.1"]
     var slots: [String] = []
@@ -119,7 +119,7 @@ final class Instance {
             dataDirectory: directory.file("data"), binDirectory: Programs.binaries,
             runtimeDirectory: directory.path, socketDirectory: directory.path, port: port,
             listenAddresses: "127.0.0.1", clusterName: "herd", adminRole: "matriarch_admin")
-        let program = GuardProgram(
+        let program = GuardLaunchCommand(
             executable: Programs.guardExecutable, runtimeDirectory: directory.path,
             dataDirectory: postgres.dataDirectory, postgres: postgres.program("postgres"),
             logFile: directory.file("postgres.log"))
@@ -156,7 +156,8 @@ final class Instance {
     func upstream(_ source: Instance, timeline: Timeline, valid: Bool = true) -> Upstream {
         Upstream(
             member: source.member.id, address: "127.0.0.1", port: source.postgres.port,
-            applicationName: valid ? member.synchronousName : member.joiningName, slot: member.slotName,
+            applicationName: valid ? member.synchronousName : member.joiningApplicationName,
+            slot: member.slotName,
             role: Self.credentials.replicationRole, password: Self.credentials.replicationPassword,
             timeline: timeline)
     }
@@ -175,15 +176,15 @@ final class Instance {
     /// As an agent that was started a moment ago.
     static func freshContext(of instance: Instance) throws -> OperationContext {
         OperationContext(
-            instance: instance.postgres, guardEndpoint: instance.guardEndpoint, verified: Verified(),
+            instance: instance.postgres, guardEndpoint: instance.guardEndpoint, verified: OperationCache(),
             cancellation: Cancellation(), tell: { _ in }, statusQuery: StatusQuery(instance.postgres))
     }
 
-    func attempt(_ order: PostgresOrder) -> PostgresOutcome { context.outcome(of: order) }
+    func attempt(_ order: PostgresOperation) -> PostgresOutcome { context.outcome(of: order) }
 
     /// Carries an order out that must succeed.
     @discardableResult
-    func perform(_ order: PostgresOrder) throws -> PostgresReport {
+    func perform(_ order: PostgresOperation) throws -> PostgresReport {
         let outcome = attempt(order)
         if case .failed(let reason) = outcome.result {
             throw OrderFailed(node: member.id.name, reason: reason)
@@ -253,7 +254,9 @@ final class Instance {
         _ = try waitFor("\(member.id) streams") { report.streaming ? true : nil }
     }
 
-    func awaitSettled() throws -> Position { try waitFor("\(member.id) settles") { report.settled } }
+    func awaitSettled() throws -> WALPosition {
+        try waitFor("\(member.id) settles") { report.finalWALPosition }
+    }
 
     // MARK: questions
 
@@ -306,7 +309,7 @@ final class Instance {
         _ = try waitFor("\(member.id) catches up") { (report.position?.lsn ?? .zero) >= target ? true : nil }
     }
 
-    /// Flushes what `settled` shall not contain.
+    /// Flushes what `finalWALPosition` shall not contain.
     @discardableResult
     func write(_ value: Int) throws -> LSN {
         try sql("create table if not exists mark (value int)")

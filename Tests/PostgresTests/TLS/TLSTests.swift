@@ -13,7 +13,7 @@ import Testing
     @Test func neighbouringStagesReplicateAndOnlyTheLastRefusesAPassword() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let (a, b) = try Instance.pair(Security.at(.off))
+                let (a, b) = try Instance.pair(SecurityConfiguration.at(.off))
                 let stages = TLSStage.allCases
                 for (lower, higher) in zip(stages, stages.dropFirst()) {
                     for (source, standby) in [(higher, lower), (lower, higher), (higher, higher)] {
@@ -37,10 +37,10 @@ import Testing
     @Test func aRotationAndARenewalBreakNoStreamAndFormerRootsStillVerify() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                let old = Security.at(.required)
+                let old = SecurityConfiguration.at(.required)
                 let (a, b) = try Instance.pair(old)
                 let sender = try a.sql("select pid from pg_stat_replication")
-                var new = Security.at(.required, key: "second")
+                var new = SecurityConfiguration.at(.required, key: "second")
                 (new.keys.former, new.keys.isFormerValid) = (["first"], true)
                 #expect(b.refusal(by: a, new) == nil, "the standby has the new keys first")
                 try a.configure(new)
@@ -53,7 +53,7 @@ import Testing
                 try a.configure(new)
                 try b.configure(new)
                 for key in ["first", "second", "third"] {
-                    let root = try a.file(key, ClusterAuthority(key: key).certificate())
+                    let root = try a.file(key, ClusterCertificateAuthority(key: key).certificate())
                     for host in ["db.example.com", "localhost", "127.0.0.1"] {
                         #expect(a.loginFailure(as: host, root: root) == nil)
                     }
@@ -86,7 +86,7 @@ import Testing
     @Test func anOperatorsCertificateAndAuthorityWorkBesideTheAgents() async {
         await #expect(processExitsWith: .success) {
             onRealPostgres {
-                var security = Security.at(.required)
+                var security = SecurityConfiguration.at(.required)
                 let (a, b) = try Instance.pair(security)
                 let room = try a.operatorsFiles()
                 #expect(a.report.showsOwnCertificate == false)
@@ -149,7 +149,7 @@ import Testing
                     include_dir 'conf.d'" >> data/postgresql.conf
                     """)
                 try a.configure(.at(.offered))
-                let root = try a.file("root", ClusterAuthority(key: "first").certificate())
+                let root = try a.file("root", ClusterCertificateAuthority(key: "first").certificate())
                 #expect(a.loginFailure(as: "localhost", root: root) == nil)
                 _ = try a.file("data/conf.d/tls.conf", " SSL_Cert_File = 'it''s.crt' # mine\r\n")
                 try a.configure(.at(.offered))
@@ -157,7 +157,7 @@ import Testing
 
                 // Postgres keeps its old files while any TLS setting is wrong.
                 try a.sql("alter system set ssl_ciphers = 'none of them'")
-                let rotated = Security.at(.offered, key: "second")
+                let rotated = SecurityConfiguration.at(.offered, key: "second")
                 #expect(
                     a.attempt(.configure(a.configuration(rotated))).reason?.contains("not loaded") == true)
                 try a.sql("alter system reset ssl_ciphers")
@@ -178,7 +178,7 @@ import Testing
                     openssl req -new -key db.key -subj /CN=db |
                         openssl x509 -req -CA ca.crt -CAkey ca.key -days -1 -out old.crt
                     """)
-                func trial(_ settings: [String: String], _ tls: TLSTrial = TLSTrial()) -> String {
+                func trial(_ settings: [String: String], _ tls: TLSChangeCheck = TLSChangeCheck()) -> String {
                     let given = settings.map { PostgresSetting($0, $1.replacing("@", with: room + "/")) }
                     return a.postgres.trial(
                         of: given, reset: [], isQuorum: false, tls: tls, within: .seconds(10)
@@ -200,22 +200,22 @@ import Testing
                     #expect(
                         trial(own.merging([name: value]) { $1 }).contains(reason), "\(name) = \(value)")
                 }
-                #expect(trial(["ssl": "on"], TLSTrial(wanted: true)) == "none")
+                #expect(trial(["ssl": "on"], TLSChangeCheck(wanted: true)) == "none")
                 try a.configure(.at(.offered))
                 #expect(trial(["ssl": "off"]).contains("config set tls=off"))
-                let off = TLSTrial(wanted: false, rules: "# mine\n hostssl all all all scram-sha-256\n")
+                let off = TLSChangeCheck(wanted: false, rules: "# mine\n hostssl all all all scram-sha-256\n")
                 #expect(trial([:], off).contains("hostssl"))
                 #expect(trial(own, off) == "none")
-                #expect(trial([:], TLSTrial(wanted: false, rules: "# hostssl\n")) == "none")
+                #expect(trial([:], TLSChangeCheck(wanted: false, rules: "# hostssl\n")) == "none")
             }
         }
     }
 
     @Test func theAuthorityHasTheSameBytesEverywhere() throws {
-        let certificate = try ClusterAuthority(key: "first").certificate()
+        let certificate = try ClusterCertificateAuthority(key: "first").certificate()
         try expectSnapshot(certificate, at: "../Snapshots/authority.crt")
-        #expect(try ClusterAuthority(key: "first", former: ["older"]).certificate() == certificate)
-        #expect(try ClusterAuthority(key: "second").certificate() != certificate)
+        #expect(try ClusterCertificateAuthority(key: "first", former: ["older"]).certificate() == certificate)
+        #expect(try ClusterCertificateAuthority(key: "second").certificate() != certificate)
     }
 
     @Test func onlyAnotherSourceOrKindOfProofTakesANewStream() {
@@ -223,18 +223,18 @@ import Testing
         let verified = plain + "sslcert=c\nsslcrl=n\nsslmode=verify-ca\nsslrootcert=r\n"
         let bound =
             "[s]\nhost=a\npassword=two\nchannel_binding=require\nsslcert=c\nsslcrl=n\nsslmode=require\n"
-        #expect(Gate.identity(of: verified) == Gate.identity(of: bound))
+        #expect(WALReceiverGate.identity(of: verified) == WALReceiverGate.identity(of: bound))
         let all = [
             plain, verified, verified.replacing("host=a", with: "host=b"), plain + "sslcert=m\n",
             plain + "sslcert=m\nsslrootcert=r\n",
         ]
-        #expect(Set(all.map(Gate.identity)).count == all.count)
+        #expect(Set(all.map(WALReceiverGate.identity)).count == all.count)
     }
 }
 
-extension Security {
-    fileprivate static func at(_ stage: TLSStage, key: String = "first") -> Security {
-        var security = Security(key: key)
+extension SecurityConfiguration {
+    fileprivate static func at(_ stage: TLSStage, key: String = "first") -> SecurityConfiguration {
+        var security = SecurityConfiguration(key: key)
         security.tls = stage
         return security
     }
@@ -242,7 +242,7 @@ extension Security {
 
 extension Instance {
     /// A primary and a standby that was cloned from it.
-    fileprivate static func pair(_ security: Security) throws -> (Instance, Instance) {
+    fileprivate static func pair(_ security: SecurityConfiguration) throws -> (Instance, Instance) {
         let (a, b) = (try Instance("a"), try Instance("b"))
         a.becomeHome()
         try a.found()
@@ -263,24 +263,24 @@ extension Instance {
     /// libpq looks for files in `~/.postgresql`, and this process may not read root's any more.
     fileprivate func becomeHome() { setenv("HOME", directory.path, 1) }
 
-    fileprivate func configuration(_ security: Security) -> ManagedConfiguration {
+    fileprivate func configuration(_ security: SecurityConfiguration) -> ManagedConfiguration {
         var wanted = configuration(asPrimary: !Files.exists(postgres.standbySignal))
         wanted.security = security
         return wanted
     }
 
-    fileprivate func configure(_ security: Security) throws {
+    fileprivate func configure(_ security: SecurityConfiguration) throws {
         try perform(.configure(configuration(security)))
     }
 
-    fileprivate func upstream(_ source: Instance, _ security: Security) -> Upstream {
+    fileprivate func upstream(_ source: Instance, _ security: SecurityConfiguration) -> Upstream {
         var upstream = upstream(source, timeline: 1)
         let isOwn = security.ownCertificates.contains(source.member.id)
         if security.tls.isUsed { upstream.tls = Upstream.TLS(keys: security.keys, isOwnCertificate: isOwn) }
         return upstream
     }
 
-    fileprivate func reconnect(to source: Instance, _ security: Security) throws {
+    fileprivate func reconnect(to source: Instance, _ security: SecurityConfiguration) throws {
         try perform(.freeze)
         _ = try waitFor("the walsender has ended") {
             try source.sql("select count(*) from pg_stat_replication") == "0" ? true : nil
@@ -291,7 +291,7 @@ extension Instance {
     }
 
     /// Why a session of the replication role fails; nil when it does not.
-    fileprivate func refusal(by source: Instance, _ security: Security) -> String? {
+    fileprivate func refusal(by source: Instance, _ security: SecurityConfiguration) -> String? {
         do {
             _ = try upstream(source, security).session(from: postgres, until: Deadline.after(.seconds(20)))
             return nil

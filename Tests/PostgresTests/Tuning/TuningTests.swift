@@ -7,7 +7,7 @@ import Testing
 @Suite struct TuningTests {
     private func values(_ memory: Int, _ cores: Int, _ disk: Int, saving: Bool = false) -> [String: String] {
         let machine = MachineSize(memoryMegabytes: memory, cores: cores, diskMegabytes: disk)
-        let values = Tuning(machine: machine, connections: 100, savesSpace: saving).values
+        let values = TunedValues(machine: machine, connections: 100, savesSpace: saving).values
         return Dictionary(uniqueKeysWithValues: values.map { ($0.name, $0.value) })
     }
 

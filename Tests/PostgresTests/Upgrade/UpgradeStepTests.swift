@@ -21,7 +21,7 @@ import Testing
                 let programs = PostgresPrograms(
                     major: 18, directory: try PostgresInstallation.installed(18).bin)
                 try UpgradeStep(
-                    plan: UpgradePlan(step: .prepare, id: "1-1", programs: programs), context: a.context
+                    plan: UpgradeStepPlan(step: .prepare, id: "1-1", programs: programs), context: a.context
                 ).run()
                 try a.perform(.stop(bound: .seconds(30)))
                 let marks = try Files.list(a.postgres.data("pg_wal/archive_status"))
@@ -38,11 +38,11 @@ import Testing
                 let (a, b) = try Instance.withStandby()
                 let programs = PostgresPrograms(
                     major: 18, directory: try PostgresInstallation.installed(18).bin)
-                func plan(_ step: UpgradePlan.Step) -> UpgradePlan {
-                    UpgradePlan(step: step, id: "1-1", programs: programs)
+                func plan(_ step: UpgradeStepPlan.Step) -> UpgradeStepPlan {
+                    UpgradeStepPlan(step: step, id: "1-1", programs: programs)
                 }
                 try UpgradeStep(plan: plan(.prepare), context: a.context).run()
-                let end = try #require(try a.perform(.stop(bound: .seconds(30))).settled)
+                let end = try #require(try a.perform(.stop(bound: .seconds(30))).finalWALPosition)
                 _ = try waitFor("b replays all") { b.report.replayed.flatMap { $0 >= end.lsn ? true : nil } }
                 try b.perform(.stop(bound: .seconds(30)))
                 try UpgradeStep(plan: plan(.convert), context: a.context).run()
@@ -53,7 +53,9 @@ import Testing
                     context.catalogArchives = { [primary = a.postgres] in try $1.read(of: primary) }
                     try UpgradeStep(plan: plan(.relink(from: a.member.id)), context: context).run()
                 }
-                let refusal = #expect(throws: Impossible.self) { try relink(withChecksums: "--disable") }
+                let refusal = #expect(throws: PermanentFailure.self) {
+                    try relink(withChecksums: "--disable")
+                }
                 #expect(
                     refusal?.description == "this member has data_checksums off, but a has "
                         + "data_checksums on")

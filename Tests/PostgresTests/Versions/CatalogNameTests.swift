@@ -50,10 +50,10 @@ import Testing
                 let a = try Instance("a")
                 try a.found()
                 let session = try a.open()
-                let questions = HealthQuestion.all + HealthQuestion.ofEachDatabase + HealthQuestion.unlogged
+                let questions = HealthQuery.all + HealthQuery.ofEachDatabase + HealthQuery.unlogged
                 let queries =
                     questions.filter { session.version.has($0.needs) }.map(\.statement)
-                    + PostgresView.all.map { $0.question(major: session.version.major) }
+                    + StatisticsViewMetrics.all.map { $0.question(major: session.version.major) }
                 for query in queries { #expect(Self.failure(preparing: query, session) == nil) }
             }
         }

@@ -67,7 +67,7 @@ import Testing
                     try a.sql("select pg_logical_emit_message(false, 'test', '')")
                     let finished = try a.sql("select pg_walfile_name(pg_switch_wal())")
                     let start = try a.position
-                    let returned = try a.sql(RestoreMark.switchStatement)
+                    let returned = try a.sql(CurrentRestorePoint.switchStatement)
                     return try a.position == start ? (finished, returned) : nil
                 }
                 #expect(returned == finished)

@@ -24,7 +24,7 @@ import Testing
     }
 
     @Test func aRecordEndsBehindTheHeadersOfThePagesThatItReaches() {
-        let pages = WALPages(segmentBytes: Self.segment)
+        let pages = WALPageLayout(segmentBytes: Self.segment)
         func end(_ start: UInt64, _ length: UInt64) -> UInt64 {
             pages.end(ofRecordAt: LSN(start), length: length).bytes
         }
@@ -61,10 +61,10 @@ import Testing
     @Test func aLongWaitIsLookedAtLessOften() {
         let bounds = Duration.milliseconds(10)...(.milliseconds(500))
         let now = BootClock.now()
-        #expect(Deadline.rest(since: .never, within: bounds) == .milliseconds(10))
-        let afterTwo = Deadline.rest(since: now - .seconds(2), within: bounds)
+        #expect(Deadline.growingPollInterval(since: .never, within: bounds) == .milliseconds(10))
+        let afterTwo = Deadline.growingPollInterval(since: now - .seconds(2), within: bounds)
         #expect(afterTwo >= .milliseconds(200) && afterTwo <= .milliseconds(200) + now.elapsed)
-        #expect(Deadline.rest(since: now - .seconds(60), within: bounds) == .milliseconds(500))
+        #expect(Deadline.growingPollInterval(since: now - .seconds(60), within: bounds) == .milliseconds(500))
     }
 
     @Test func theEndIsOnTheNewestTimelineThatHasBegunThere() throws {
@@ -220,15 +220,15 @@ import Testing
             dataDirectory: "", binDirectory: "", runtimeDirectory: "", socketDirectory: "", port: 5433,
             listenAddresses: "", clusterName: "", adminRole: "")
         let login = ReplicationLogin(configuration, instance)
-        try expectSnapshot(AccessRules.hbaText(configuration, login), at: "../Snapshots/pg_hba.conf")
+        try expectSnapshot(AccessFileGenerator.hbaText(configuration, login), at: "../Snapshots/pg_hba.conf")
     }
 
     @Test func applicationNameAndProgressAreRead() {
         let shown = "user=repluser channel_binding=prefer application_name=matriarch:pg1:2 port=5433"
-        #expect(Facts.applicationName(shown) == "matriarch:pg1:2")
+        #expect(ServerStatusRow.applicationName(shown) == "matriarch:pg1:2")
         #expect(
-            TransferProgram.progress("23456/40960 kB (57%), 0/1 tablespace\n")?.description
+            TransferProgramRunner.progress("23456/40960 kB (57%), 0/1 tablespace\n")?.description
                 == "22.9 MB of 40 MB copied")
-        #expect(TransferProgram.progress("waiting for checkpoint") == nil)
+        #expect(TransferProgramRunner.progress("waiting for checkpoint") == nil)
     }
 }

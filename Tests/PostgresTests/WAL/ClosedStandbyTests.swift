@@ -74,7 +74,7 @@ import Testing
                 let (a, b) = (try Instance("a"), try Instance("b"))
                 let (batch, end) = try ClosedStandbyTests.close(b, of: a)
                 let frozen = try b.awaitSettled()
-                #expect(frozen == Position(timeline: 1, lsn: end), "\(frozen), the primary was at \(end)")
+                #expect(frozen == WALPosition(timeline: 1, lsn: end), "\(frozen), the primary was at \(end)")
                 withExtendedLifetime(batch) {}
                 try a.kill()
                 try b.arm()

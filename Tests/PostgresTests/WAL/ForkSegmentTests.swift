@@ -38,7 +38,7 @@ import Testing
 
     private static func expectToFollow(_ source: Instance, _ behind: Instance) throws {
         try #require(try !source.context.wal.hasSegment(of: 2))
-        try source.perform(.tendSlots(SlotCare([])))
+        try source.perform(.tendSlots(SlotMaintenancePlan([])))
         try behind.perform(.follow(behind.upstream(source, timeline: 3)))
         _ = try waitFor("all rows arrive") {
             try behind.sql("select sum(value) from mark") == "6" && behind.report.position?.timeline == 3
@@ -51,7 +51,7 @@ import Testing
             onRealPostgres {
                 let (primary, behind) = try ForkSegmentTests.promoteTwice()
                 try ForkSegmentTests.expectToFollow(primary, behind)
-                let marks = try ArchiveMarks(primary.context.wal).ready()
+                let marks = try ArchiveStatusFiles(primary.context.wal).ready()
                 #expect(!marks.contains { WALNames.timeline(ofSegment: $0) == 2 })
             }
         }

@@ -16,8 +16,8 @@ extension Instance {
             "pg_wal/" + WALNames.segment(LSN(end.bytes + number * size), timeline: 1, segmentBytes: size)
         }
         for file in files { try Files.copyDurably(primary.postgres.data(file), to: postgres.data(file)) }
-        let rest = [UInt8](repeating: 0, count: Int(size - WALPages.pageBytes))
-        try Files.overwrite(postgres.data(files[2]), at: WALPages.pageBytes, with: rest)
+        let rest = [UInt8](repeating: 0, count: Int(size - WALPageLayout.pageBytes))
+        try Files.overwrite(postgres.data(files[2]), at: WALPageLayout.pageBytes, with: rest)
     }
 }
 
@@ -74,7 +74,9 @@ extension Instance {
                 try PieceTests.leaveNoRest(b)
 
                 let statusQuery = StatusQuery(b.postgres)
-                let settled = try waitFor("it tells where its log ends") { statusQuery.look()?.settled }
+                let settled = try waitFor("it tells where its log ends") {
+                    statusQuery.look()?.finalWALPosition
+                }
                 #expect(settled.lsn >= end && end.behind(settled.lsn) < 1 << 20)
                 #expect(statusQuery.look()?.begunRecordEnd != nil)
             }

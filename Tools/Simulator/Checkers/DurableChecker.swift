@@ -34,7 +34,7 @@ struct DurableChecker: Checker {
         return nil
     }
 
-    private func said(_ body: Envelope.Body, by machine: Machine, to peer: Machine) -> String? {
+    private func said(_ body: PeerMessage.Body, by machine: Machine, to peer: Machine) -> String? {
         let disk = machine.agent.durable
         switch body {
         case .consensus(.voteAnswer(let answer)) where !answer.isPreVote && answer.refusal == nil:

@@ -30,7 +30,7 @@ struct FreezeChecker: Checker {
     }
 
     private func judge(
-        _ position: Position, _ answer: FreezeAnswer, _ machine: Machine, _ world: World
+        _ position: WALPosition, _ answer: FreezeAnswer, _ machine: Machine, _ world: World
     ) -> String? {
         // An answer that waited for the disk while its own leader became primary: nobody counts it any more.
         if let primary = machine.agent.node?.document?.primary, primary.epoch >= answer.term { return nil }

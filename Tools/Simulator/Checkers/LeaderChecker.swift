@@ -15,7 +15,9 @@ struct LeaderChecker: Checker {
                 answer.refusal == nil
             else { return nil }
             // This vote comes from a state that was rolled back: no candidate may count it.
-            if from.isRolledBack, envelope.envelope.life?.began == from.agent.node?.life.began { return nil }
+            if from.isRolledBack, envelope.envelope.life?.began == from.agent.node?.stateSequence.began {
+                return nil
+            }
             grants[answer.requestedTerm, default: []].append((from.id, machine.id))
             return nil
         case .sent(let machine, let envelope, _):

@@ -103,7 +103,7 @@ struct OrderChecker: Checker {
 
     /// Checks the document's record of where a member's WAL diverged against the truth.
     private func rewinding(
-        _ machine: Machine, _ source: Machine, _ divergence: Divergence, _ world: World
+        _ machine: Machine, _ source: Machine, _ divergence: WALDivergence, _ world: World
     ) -> String? {
         guard let mine = machine.postgres.directory.map({ world.wal.whole($0.log) }),
             let theirs = source.postgres.directory?.log

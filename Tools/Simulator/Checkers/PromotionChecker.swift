@@ -46,7 +46,7 @@ struct PromotionChecker: Checker {
     }
 
     private func judge(
-        _ machine: Machine, _ document: ClusterDocument, _ lineage: Lineage, _ world: World
+        _ machine: Machine, _ document: ClusterDocument, _ lineage: TimelineRecord, _ world: World
     ) -> String? {
         // Positions of another system identifier say nothing of this history.
         let answers = (heard[machine.id]?[lineage.epoch] ?? []).filter {
@@ -118,10 +118,11 @@ struct PromotionChecker: Checker {
 
     /// Whether the position lies in the history that the cluster had when it chose: what earlier failovers
     /// gave up is not lost again.
-    private func isInHistory(_ position: Position, of member: MemberID?, _ before: ClusterDocument) -> Bool {
-        switch before.standing(of: position) {
+    private func isInHistory(_ position: WALPosition, of member: MemberID?, _ before: ClusterDocument) -> Bool
+    {
+        switch before.historyRelation(of: position) {
         case .current, .ancestor: true
-        case .diverged, .unknown: member.map { before.isUnopenedTip(position, of: $0) } ?? false
+        case .diverged, .unknown: member.map { before.isOnUnconfirmedTimeline(position, of: $0) } ?? false
         }
     }
 
@@ -147,7 +148,7 @@ extension FreezeAnswer {
     }
 
     /// Where a frozen member says that its WAL ends, by replay or by its files.
-    var end: Position? {
+    var end: WALPosition? {
         if case .frozen(let position) = verdict { position } else { endInFiles }
     }
 }

@@ -21,7 +21,7 @@ struct SessionChecker: Checker {
         }
     }
 
-    private mutating func judge(_ order: MoveOrder, of machine: Machine) -> String? {
+    private mutating func judge(_ order: SessionMoveCommand, of machine: Machine) -> String? {
         guard let node = machine.agent.node else { return nil }
         if case .survey = order.step {
             moves[machine.index] = (machine.agent.process.life, nil, false)

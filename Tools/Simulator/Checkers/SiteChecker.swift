@@ -55,7 +55,7 @@ final class SiteChecker: Checker {
     }
 
     /// The first write that `site` owes and none of the logs holds.
-    func missing(of site: World, in logs: [Log]) -> Position? {
+    func missing(of site: World, in logs: [Log]) -> WALPosition? {
         self[site].logs.first { owed in !logs.contains { site.wal.contains(owed, in: $0) } }
             .map(site.wal.position)
     }

@@ -7,7 +7,7 @@ struct VoteChecker: Checker {
     let name = "I19 votes and promises"
     let sights: [Sight] = [.message, .write, .step]
     private var newestReleased: Term = 0
-    private var registerAtBoot: [MemberID: (life: Int, instance: Instance, lease: Duration?)] = [:]
+    private var registerAtBoot: [MemberID: (life: Int, instance: StateDirectoryID, lease: Duration?)] = [:]
     /// The newest term in which each voted.
     private var voted: [MemberID: Term] = [:]
     /// The members that have answered the roll call, for each start of an agent.

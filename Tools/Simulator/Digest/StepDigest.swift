@@ -26,10 +26,12 @@ public struct StepDigest: Sendable, CustomStringConvertible {
         add(number: Self.number(of: event))
         for effect in effects { add(effect: effect) }
         add(node.nextWake)
-        add(number: node.life.reached)
+        add(number: node.stateSequence.reached)
         add(text: node.decision.rule)
         add(text: node.decision.reason ?? "")
-        for flag in [node.wantsWriteProbe, node.wantsCloseLook, node.wantsHealthProbes, node.isStreaming] {
+        for flag in [
+            node.wantsWriteProbe, node.wantsFrequentPolling, node.wantsHealthProbes, node.isStreaming,
+        ] {
             add(number: flag ? 1 : 0)
         }
         add(text: node.standbyForReads(within: Self.readLag)?.id.name ?? "")

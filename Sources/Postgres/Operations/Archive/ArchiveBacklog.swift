@@ -5,20 +5,20 @@ internal import Supervision
 /// archives only the WAL that it wrote as a primary, so these files could otherwise leave a gap in the
 /// archive.
 ///
-/// One value does the work of one *round*, which is one run of the periodic job `ArchiveRound`. A *mark* is a
+/// One value does the work of one *round*, which is one run of the periodic job `ArchiveMaintenanceRun`. A *mark* is a
 /// `.ready` or `.done` file in `pg_wal/archive_status`.
 struct ArchiveBacklog {
-    let primary: ArchivingPrimary
-    let own: OwnWAL.Survey
+    let primary: PrimaryArchiveSnapshot
+    let own: ArchiverProgressCheck.ArchiverStatus
     let context: OperationContext
-    var memory: ArchiveMemory
+    var memory: ArchiveRunState
 
     /// The LSN at which the earliest inherited file that is still unarchived begins. The archive is complete
     /// up to this LSN at most. The value is nil when no inherited file is outstanding.
-    private(set) var firstOpen: LSN?
+    private(set) var firstUnarchivedLSN: LSN?
     /// Whether this round left work that another round could continue immediately.
     private(set) var hasWorkLeft = false
-    private var others: SiblingWAL
+    private var others: PeerWALFetcher
     private var failures: [String] = []
     private var missing: [String] = []
     private var differing: [String] = []
@@ -29,14 +29,15 @@ struct ArchiveBacklog {
     private static let longestFileLimit = Duration.seconds(960)
 
     init(
-        _ primary: ArchivingPrimary, _ own: OwnWAL.Survey, siblings: [Upstream], memory: ArchiveMemory,
+        _ primary: PrimaryArchiveSnapshot, _ own: ArchiverProgressCheck.ArchiverStatus, siblings: [Upstream],
+        memory: ArchiveRunState,
         in context: OperationContext
     ) {
         (self.primary, self.own, self.context, self.memory) = (primary, own, context, memory)
-        others = SiblingWAL(siblings, of: primary, in: context)
+        others = PeerWALFetcher(siblings, of: primary, in: context)
     }
 
-    private var marks: ArchiveMarks { ArchiveMarks(context.wal) }
+    private var marks: ArchiveStatusFiles { ArchiveStatusFiles(context.wal) }
     private var inherited: InheritedWAL { primary.inherited }
 
     /// The runner for the primary's `archive_command`; nil if Postgres archives with an `archive_library`
@@ -77,7 +78,7 @@ struct ArchiveBacklog {
         let start = known ?? localStart
         // The archive lacks older history files if archiving was turned on after they were written. If the
         // command lets the agent check what the archive has, it is cheap to archive those files too.
-        let canLook = command?.canLook == true
+        let canLook = command?.canInspectArchive == true
         let histories = inherited.histories.filter {
             $0.begin >= start || (canLook && Files.exists("\(context.wal.path)/\($0.name)"))
         }
@@ -95,7 +96,7 @@ struct ArchiveBacklog {
             }
             if !inherited.includes(file.name) { isTopArchived = false }
             let begin = max(file.begin, start)
-            firstOpen = min(firstOpen ?? begin, begin)
+            firstUnarchivedLSN = min(firstUnarchivedLSN ?? begin, begin)
         }
     }
 
@@ -119,7 +120,7 @@ struct ArchiveBacklog {
             let isOther = !needed.contains(name)
             // A `.partial` segment or a backup label has a name longer than 24 characters. Such a file keeps
             // its `.ready` mark for as long as the archive is known to lack the file.
-            if isOther, name.utf8.count > 24, name == blocker, let command, command.canLook,
+            if isOther, name.utf8.count > 24, name == blocker, let command, command.canInspectArchive,
                 case .failed = try attempt({ try command.archive(name) })
             {
                 continue
@@ -136,7 +137,7 @@ struct ArchiveBacklog {
     ///   gap.
     private mutating func settle(_ file: InheritedWAL.File) throws -> Bool {
         let name = file.name
-        let canLook = command?.canLook == true
+        let canLook = command?.canInspectArchive == true
         if marks.isReady(name) {
             guard own.blocker == name || (own.blocker != nil && canLook), inherited.includes(name) else {
                 memory.awaited.insert(name)
@@ -163,7 +164,7 @@ struct ArchiveBacklog {
         }
         // While Postgres' archiver is failing, it would not process this file. A refusal by the command
         // during such an outage would not show whether the archive has the file either.
-        if own.failure != nil, command?.canLook != true { return false }
+        if own.failure != nil, command?.canInspectArchive != true { return false }
         let (command, archiver, limit) = (command, primary.archiver, memory.fileLimit)
         let verdict = try attempt {
             try command?.archive(name, isPlaceholder: file.kind == .placeholder)
@@ -202,7 +203,8 @@ struct ArchiveBacklog {
         return true
     }
 
-    private mutating func attempt(_ archive: () throws -> ArchiveVerdict) throws -> ArchiveVerdict {
+    private mutating func attempt(_ archive: () throws -> ArchiveAttemptResult) throws -> ArchiveAttemptResult
+    {
         do { return try archive() } catch is ArchiveCommand.TimedOut {
             defer { memory.fileLimit = min(memory.fileLimit * 2, Self.longestFileLimit) }
             return .failed("the archive did not answer within \(memory.fileLimit)")

@@ -2,7 +2,7 @@ internal import Glibc
 internal import Platform
 
 /// The result of an attempt to put one WAL file into the archive.
-enum ArchiveVerdict: Hashable {
+enum ArchiveAttemptResult: Hashable {
     /// The archive has the file, either from this attempt or from an earlier one.
     case archived
     /// The archive already has a file of this name, but with different content.
@@ -40,13 +40,13 @@ struct ArchiveCommand {
 
     /// Whether this command lets the agent distinguish "the archive already has a file of this name" from a
     /// real failure.
-    var canLook: Bool { guardedPath != nil || pgBackRest != nil }
+    var canInspectArchive: Bool { guardedPath != nil || pgBackRest != nil }
 
     /// Archives the file `name` from `pg_wal`.
     ///
     /// - Parameter isPlaceholder: Whether the file must not replace an archived file of the same name. This
     ///   applies to a placeholder, a history file that only fills an unused timeline number.
-    func archive(_ name: String, isPlaceholder: Bool = false) throws -> ArchiveVerdict {
+    func archive(_ name: String, isPlaceholder: Bool = false) throws -> ArchiveAttemptResult {
         if let guardedPath, let found = try look(for: name, at: guardedPath, isPlaceholder) { return found }
         if isPlaceholder, let pgBackRest, let found = try fetch(name, by: pgBackRest.get) { return found }
         let (exit, said) = try run(pgBackRest?.push ?? text, name)
@@ -57,7 +57,7 @@ struct ArchiveCommand {
         // A former primary may have archived the same file since the first check, which would explain the
         // failure.
         if let guardedPath, let found = try look(for: name, at: guardedPath, isPlaceholder) { return found }
-        guard canLook else {
+        guard canInspectArchive else {
             Log.info("archive_command failed for a WAL file", [("file", name), ("error", said)])
             return .refused
         }
@@ -105,7 +105,9 @@ struct ArchiveCommand {
     /// The exception is a file that equals the beginning of the local file: that copy is incomplete.
     ///
     /// - Returns: Nil if the archive has no file at `path`.
-    private func look(for name: String, at path: Substring, _ isPlaceholder: Bool) throws -> ArchiveVerdict? {
+    private func look(for name: String, at path: Substring, _ isPlaceholder: Bool) throws
+        -> ArchiveAttemptResult?
+    {
         let script = """
             set -- \(path); test -e "$1" || exit 10
             own=$(stat -c %%s %p) && size=$(stat -Lc %%s "$1") || exit 1
@@ -152,7 +154,7 @@ struct ArchiveCommand {
     /// comes before a push, because pgBackRest would overwrite an archived history file.
     ///
     /// - Returns: Nil if the repository lacks the file.
-    private func fetch(_ name: String, by command: String) throws -> ArchiveVerdict? {
+    private func fetch(_ name: String, by command: String) throws -> ArchiveAttemptResult? {
         let (exit, said) = try run(command, name)
         try Files.removeDurably(context.instance.data(Self.fetched))
         if exit == .status(1) { return nil }

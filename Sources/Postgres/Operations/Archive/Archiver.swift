@@ -11,22 +11,22 @@ struct Archiver {
     private static let attempts = 3
 
     /// The values of `failed_count` and `last_failed_wal` in `pg_stat_archiver`.
-    struct Failures: Hashable, Sendable {
+    struct FailureCounters: Hashable, Sendable {
         var count = 0
         var lastFile: String?
     }
 
     /// Reads the archiver's failure counters. On Postgres 14 the query waits for the statistics collector,
     /// and the result can be up to half a second old.
-    func failures() throws -> Failures {
+    func failures() throws -> FailureCounters {
         let question = "select failed_count, last_failed_wal from pg_stat_archiver"
         let row = try session.query(question, until: context.deadline).first
-        return Failures(count: row?[0].flatMap { Int($0) } ?? 0, lastFile: row?[1])
+        return FailureCounters(count: row?[0].flatMap { Int($0) } ?? 0, lastFile: row?[1])
     }
 
     /// Returns whether the archiver is idle, so that it is neither running an archive command nor about to
     /// retry one.
-    func isResting() throws -> Bool {
+    func isArchiverIdle() throws -> Bool {
         let question = "select wait_event from pg_stat_activity where backend_type = 'archiver'"
         let waits = try session.query(question, until: context.deadline).cells
         // No row also counts as idle, because the archiver exits when its shell can't find a program. Between
@@ -48,8 +48,8 @@ struct Archiver {
     ///
     /// The `.ready` mark is removed even if archiving fails. The archiver never skips a file, so the file
     /// would otherwise block all later WAL.
-    func archive(_ name: String, within limit: Duration) throws -> ArchiveVerdict {
-        let marks = ArchiveMarks(context.wal)
+    func archive(_ name: String, within limit: Duration) throws -> ArchiveAttemptResult {
+        let marks = ArchiveStatusFiles(context.wal)
         let before = try failures()
         try marks.markReady(name)
         let verdict = Result { try awaitVerdict(on: name, after: before, until: .after(limit)) }
@@ -57,12 +57,12 @@ struct Archiver {
         return try verdict.get()
     }
 
-    private func awaitVerdict(on name: String, after before: Failures, until end: Deadline) throws
-        -> ArchiveVerdict
+    private func awaitVerdict(on name: String, after before: FailureCounters, until end: Deadline) throws
+        -> ArchiveAttemptResult
     {
         try wake()
         let began = BootClock.now()
-        while ArchiveMarks(context.wal).isReady(name) {
+        while ArchiveStatusFiles(context.wal).isReady(name) {
             try context.cancellation.check("archiving")
             let now = try failures()
             // Wait for the archiver's last attempt, because only then is the archiver free for the next file.
@@ -70,7 +70,8 @@ struct Archiver {
                 return now.lastFile == name ? .refused : .failed("archive_library fails")
             }
             if end.isPast { throw ArchiveCommand.TimedOut() }
-            Deadline.pause(Deadline.rest(since: began, within: .milliseconds(5) ... .milliseconds(50)))
+            Deadline.pause(
+                Deadline.growingPollInterval(since: began, within: .milliseconds(5) ... .milliseconds(50)))
         }
         return .archived
     }

@@ -4,7 +4,7 @@ internal import Supervision
 /// Runs pg_basebackup to clone this member's data directory from another member, which is called the source.
 struct BaseBackup {
     /// The error that is thrown when the source reports that some of its own data pages fail their checksum.
-    struct Damage: Error, CustomStringConvertible {
+    struct DamagedSourceError: Error, CustomStringConvertible {
         /// Some of the relation files that have damaged pages, each as a `RelationFile.key` such as
         /// `5/16384.1`.
         let files: [String]
@@ -49,7 +49,7 @@ struct BaseBackup {
     ///
     /// The source verifies its checksums in a backup to the `blackhole` target, which reads all pages and
     /// sends none. That test is skipped on Postgres versions without backup targets.
-    func requireSoundSource() throws {
+    func requireUndamagedSource() throws {
         if plan.isSourceDamaged {
             throw PostgresError.refused(
                 doing,
@@ -75,7 +75,7 @@ struct BaseBackup {
         ]
         var (splitter, files) = (LineSplitter(), [String]())
         do {
-            _ = try TransferProgram(context: context).run(
+            _ = try TransferProgramRunner(context: context).run(
                 "pg_basebackup", own + arguments, from: source, doing
             ) { piece in
                 for key in splitter.lines(after: piece).compactMap(RelationFile.key(namedIn:))
@@ -88,7 +88,7 @@ struct BaseBackup {
             if lacksOnlyWAL, files.isEmpty { return }
             guard lacksOnlyWAL || error.message.contains("checksum error occurred") else { throw error }
             let names = files.joined(separator: ", ")
-            throw Damage(
+            throw DamagedSourceError(
                 files: files,
                 description: "\(doing): \(plan.source.member) has damaged pages that fail their checksum "
                     + "(\(names))")

@@ -19,7 +19,7 @@ struct Clone {
     func run() throws {
         try context.requireStopped(doing)
         try DataDirectory.checkReplaceable(instance)
-        try ClosedStandby(instance: instance).forget()
+        try UnconnectableStandby(instance: instance).forget()
         if instance.holdsAdoptedPrimary {
             let directory = instance.dataDirectory
             throw PostgresError.refused(
@@ -45,14 +45,14 @@ struct Clone {
         let version = try DataDirectory.binaryVersion(instance)
         let isNew = DataDirectory.isAbsent(instance) && !Files.exists(instance.keptDirectory + "/PG_VERSION")
         if !plan.source.isBorrowed {
-            try CloneNeeds(plan: plan, context: context, isFirstClone: isNew).wait(doing)
+            try ClonePrerequisiteCheck(plan: plan, context: context, isFirstClone: isNew).wait(doing)
         }
         try context.cancellation.check(doing)
         // The diverged WAL is saved first, because making room for the clone may remove the old data.
         let isSaved = saveDiverged()
-        try OwnFiles(instance: instance).recoverKept()
-        let previous = PreviousData(instance: instance)
-        try previous.finishTaking()
+        try CloneConfigFileMerger(instance: instance).recoverKept()
+        let previous = PreviousDataDirectory(instance: instance)
+        try previous.finishMovingDataAside()
         try previous.setAsideIfKept()
         let isForeign = isForeign(version)
         let spaces = try tablespaces()
@@ -134,11 +134,11 @@ struct Clone {
         let (wanted, present) = (String(programs.major), try? DataDirectory.version(instance))
         if present ?? wanted == wanted, try DataDirectory.binaryVersion(instance) == wanted { return }
         let directory = try instance.find(programs)
-        let previous = PreviousData(instance: instance)
-        try previous.finishTaking()
+        let previous = PreviousDataDirectory(instance: instance)
+        try previous.finishMovingDataAside()
         if let present, !Files.exists(instance.tornMarker) {
             try previous.remove(version: present)
-            try previous.take()
+            try previous.moveDataAside()
         }
         try instance.changeVersion(to: programs.major, programs: directory)
         context.verified.forgetData()
@@ -155,7 +155,8 @@ struct Clone {
 
     private func fetchLinkedSettings(areLinks: Bool) throws {
         let session = try context.openSession(at: plan.source)
-        let fetched = try LinkedSettings(source: session, backup: instance.unfinishedDirectory).fetch()
+        let fetched = try SymlinkedConfigFetcher(source: session, backup: instance.unfinishedDirectory)
+            .fetch()
         guard areLinks, !fetched.isEmpty, DataDirectory.isAbsent(instance) else { return }
         context.note(
             "some configuration files are symbolic links on \(plan.source.member), but plain copies "
@@ -233,7 +234,9 @@ struct Clone {
         if Files.exists(instance.tornMarker) { return true }
         do {
             let control = try ControlData.read(instance)
-            guard let divergence = try plan.divergence ?? writtenByHand(control) else { return false }
+            guard let divergence = try plan.divergence ?? divergenceOfManualPromotion(control) else {
+                return false
+            }
             let store = DivergedWAL(instance: instance, segmentBytes: control.segmentBytes)
             context.note(try store.save(divergence, of: plan.member))
             return true
@@ -251,15 +254,15 @@ struct Clone {
     ///
     /// The result is nil if the current timeline has no history file. That is the case for a primary that was
     /// started by hand on an old timeline, whose own WAL cannot be distinguished from the cluster's.
-    private func writtenByHand(_ control: ControlData) throws -> Divergence? {
+    private func divergenceOfManualPromotion(_ control: ControlData) throws -> WALDivergence? {
         guard let branch = context.wal.history(control.timeline)?.branches.last else { return nil }
         let newest =
             try Files.list(context.wal.path)
             .compactMap { WALNames.segment($0, segmentBytes: control.segmentBytes) }
             .filter { $0.timeline == control.timeline }.map(\.number).max() ?? 0
-        return Divergence(
-            fork: Position(timeline: branch.timeline, lsn: branch.left),
-            end: Position(timeline: control.timeline, lsn: LSN((newest + 1) * control.segmentBytes)))
+        return WALDivergence(
+            fork: WALPosition(timeline: branch.timeline, lsn: branch.left),
+            end: WALPosition(timeline: control.timeline, lsn: LSN((newest + 1) * control.segmentBytes)))
     }
 
     /// Throws unless the source has the cluster's system identifier and the major version of the local
@@ -299,7 +302,7 @@ struct Clone {
         -> UInt64
     {
         let session = try context.openSession(at: source)
-        let question = SourceFiles.size(major: session.version.major, tablespaces: spaces.map(\.oid))
+        let question = SourceFileQueries.size(major: session.version.major, tablespaces: spaces.map(\.oid))
         var bytes: UInt64 = 0
         try session.stream(question, until: context.cancellation) { piece in
             guard piece.commandTag == nil, let sum = piece.cells[0] else { return }
@@ -344,7 +347,7 @@ struct Clone {
                     + "\(total.byteSize)"
             )
         }
-        let previous = PreviousData(instance: instance)
+        let previous = PreviousDataDirectory(instance: instance)
         let isWhole = !DataDirectory.isAbsent(instance) && !Files.exists(instance.tornMarker)
         func requireRoomInItsPlace() throws {
             if isWhole, let error = try shortage(withoutData: true) { throw error }
@@ -352,7 +355,7 @@ struct Clone {
         if !previous.exists { try requireRoomInItsPlace() }
         // A restore from the repository that fails falls back to a base backup of the damaged source.
         if checksSource || plan.isSourceDamaged, isWhole || previous.exists {
-            try baseBackup.requireSoundSource()
+            try baseBackup.requireUndamagedSource()
         }
         context.note(
             "there is no room for the old data directory and the clone together, so the old data directory "
@@ -387,7 +390,7 @@ struct Clone {
         // With `standby.signal`, the new directory cannot start as a primary, even if a later step fails.
         try Files.replaceDurably(directory + "/standby.signal", [])
         let theirs = [
-            "matriarch.founding", "matriarch_upstream.conf", SlotRecord.fileName, "recovery.signal",
+            "matriarch.founding", "matriarch_upstream.conf", SlotCopyRegistry.fileName, "recovery.signal",
             ClusterSettingsFile.provenName,
         ]
         for name in theirs { try Files.removeDurably("\(directory)/\(name)") }

@@ -36,20 +36,20 @@ struct CloneInstaller {
         // If `previousDirectory` exists already, the current data is an earlier clone that was never
         // confirmed to be valid. The older data is kept, and the current data is discarded.
         if !isWorthless, !Files.exists(instance.previousDirectory) {
-            try PreviousData(instance: instance).take()
+            try PreviousDataDirectory(instance: instance).moveDataAside()
         }
         for space in try Tablespace.linked(from: instance.previousDirectory)
         where Files.exists(space.previous) {
             try space.relink(in: instance.previousDirectory, to: space.previous)
         }
-        try isAbsent ? installWhole() : installAmongOwnFiles(isForeign: isForeign)
+        try isAbsent ? installAsNewDataDirectory() : installAmongOwnFiles(isForeign: isForeign)
         try removeUnfinished(spaces)
         try Files.removeDurably(instance.tornMarker)
     }
 
     /// Installs a member's first clone by renaming the whole backup to the data directory. The member thus
     /// gets the source's configuration files too.
-    private func installWhole() throws {
+    private func installAsNewDataDirectory() throws {
         if let staging = walStaging, let path = instance.walDirectory {
             try PostgresFiles.move("pg_wal", from: staging, to: path)
             try Files.replaceLink(instance.unfinishedDirectory + "/pg_wal", to: path)
@@ -67,7 +67,9 @@ struct CloneInstaller {
         try WALStorage(instance: instance).switchLink()
         try PostgresFiles.moveEntry("PG_VERSION", backup + "/PG_VERSION", to: instance.data("PG_VERSION"))
         try PostgresFiles.move(from: backup, to: instance.dataDirectory)
-        for message in try OwnFiles(instance: instance).complete(from: backup, isForeign: isForeign) {
+        for message in try CloneConfigFileMerger(instance: instance).complete(
+            from: backup, isForeign: isForeign)
+        {
             context.note(message)
         }
     }

@@ -135,9 +135,10 @@ struct RepositoryClone {
                 "--log-level-console=detail",
             ]
             + spaces.map { "--tablespace-map=\($0.oid)=\($0.staging)" } + (isDelta ? ["--delta"] : [])
-        var (told, pace) = (0, TransferPace())
+        var (told, pace) = (0, TransferTimeEstimator())
         try tool.run(words, within: nil, isWanted: { !context.cancellation.isCancelled }) { line in
-            guard let percent = PgBackRest.restoredShare(in: line).map({ Int($0 * 100) }), percent > told
+            guard let percent = PgBackRest.restoreProgressFraction(in: line).map({ Int($0 * 100) }),
+                percent > told
             else { return }
             told = percent
             let left = pace.timing(TransferProgress(bytes: UInt64(percent), total: 100)).timeLeftText
@@ -146,7 +147,7 @@ struct RepositoryClone {
     }
 
     /// Returns the names of the WAL segments that must be replayed to make the backup consistent.
-    private func segments(_ archive: StanzaInfo.Ends<String?>?) throws -> [String] {
+    private func segments(_ archive: StanzaInfo.StartAndStop<String?>?) throws -> [String] {
         let size = try ControlData.read(instance, directory: directory).segmentBytes
         guard let first = WALNames.segment(archive?.start ?? "", segmentBytes: size),
             let last = WALNames.segment(archive?.stop ?? "", segmentBytes: size), first.number <= last.number
@@ -163,8 +164,10 @@ struct RepositoryClone {
             let (relative, path) = (subpath + name, "\(directory)/\(subpath)\(name)")
             if Files.kind(of: path) == S_IFDIR, !PostgresFiles.directories.contains(relative) {
                 try renewSettings(in: relative + "/", session)
-            } else if (OwnFiles.certificates + [".conf"]).contains(where: name.hasSuffix) {
-                try LinkedSettings.bytes(of: relative, at: session).map { try Files.rewrite(path, $0) }
+            } else if (CloneConfigFileMerger.certificates + [".conf"]).contains(where: name.hasSuffix) {
+                try SymlinkedConfigFetcher.bytes(of: relative, at: session).map {
+                    try Files.rewrite(path, $0)
+                }
                     ?? Files.removeDurably(path)
             }
         }

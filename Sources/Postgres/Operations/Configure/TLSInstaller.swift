@@ -34,21 +34,22 @@ struct TLSInstaller {
     private func write(_ configuration: ManagedConfiguration, by session: Connection?) throws {
         guard let security = configuration.security else { return }
         let shared = Dictionary(configuration.settings.map { ($0.name, $0.value) }) { $1 }
-        let own = OperatorTLS(instance, shared: shared)
+        let own = OperatorTLSSettings(instance, shared: shared)
         guard security.tls != .off else {
             try alter(TLSPlan.alterations(own, replacing: [:]), by: session)
             return try remove([files.settings, files.awaited, files.unloaded])
         }
-        try ClientTLS(instance).install(security.keys, role: configuration.credentials.replicationRole)
+        try ReplicationClientTLS(instance).install(
+            security.keys, role: configuration.credentials.replicationRole)
         let plan = try TLSPlan(security.tls, own, instance, isRunning: session != nil)
         let failure = plan.failures.isEmpty ? nil : plan.failures.joined(separator: "; ")
         context.note(failure, ifNewAbout: "certificates")
 
-        let authority = ClusterAuthority(security.keys)
+        let authority = ClusterCertificateAuthority(security.keys)
         let names =
             ["localhost", "127.0.0.1", "::1"] + configuration.memberAddresses + configuration.memberNames
             + security.tlsNames
-        let (server, trusted) = (TLSFiles.Bundle(files.server), TLSFiles.Bundle(files.trusted))
+        let (server, trusted) = (TLSFiles.PEMBundle(files.server), TLSFiles.PEMBundle(files.trusted))
         let serverDigest = authority.digest(of: ["\(plan.state.period)"] + names)
         let withFormer = security.keys.isFormerValid
         let trustedDigest = authority.digest(of: ["\(withFormer)"])

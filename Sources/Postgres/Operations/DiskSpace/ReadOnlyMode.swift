@@ -50,13 +50,13 @@ package struct ReadOnlyMode {
                 _ = try session.command(statements.joined(separator: "; "), until: context.deadline)
             }
         }
-        if configuration.isReadOnly { try endWriters(except: role) }
+        if configuration.isReadOnly { try terminateWriters(except: role) }
     }
 
     /// Terminates the sessions whose transaction has written data and began before the last configuration
     /// reload, so that the read-only setting does not apply to it. The sessions of `role` and of the agent
     /// are spared, and so are commits that are waiting for a standby.
-    func endWriters(except role: String) throws {
+    func terminateWriters(except role: String) throws {
         let writers = """
             from pg_stat_activity where backend_type = 'client backend' and backend_xid is not null
                 and xact_start < pg_conf_load_time() and usename not in ($1, current_user)

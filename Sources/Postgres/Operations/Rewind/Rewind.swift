@@ -17,9 +17,9 @@ struct Rewind {
 
     func run() throws {
         try context.requireStopped(doing)
-        try ClosedStandby(instance: instance).forget()
+        try UnconnectableStandby(instance: instance).forget()
         if Files.exists(instance.tornMarker) {
-            throw Impossible("\(doing): an earlier rewind was interrupted")
+            throw PermanentFailure("\(doing): an earlier rewind was interrupted")
         }
         let lock = try Files.lockDirectory(instance.dataDirectory)
         defer { withExtendedLifetime(lock) {} }
@@ -29,7 +29,7 @@ struct Rewind {
         // If the two servers differ in a property such as data checksums, pg_rewind would mix the source's
         // control file and blocks with incompatible local blocks.
         if let difference = control.properties.differences(from: try DataProperties(askedOf: source)).first {
-            throw Impossible(difference.text(on: plan.member.name, and: plan.source.member.name))
+            throw PermanentFailure(difference.text(on: plan.member.name, and: plan.source.member.name))
         }
         try checkSourceFiles(source)
         let store = DivergedWAL(instance: instance, segmentBytes: control.segmentBytes)
@@ -43,7 +43,7 @@ struct Rewind {
         let begin: LSN
         do {
             try dryRun(fetcher())
-            try OwnFiles(instance: instance).recoverKept()
+            try CloneConfigFileMerger(instance: instance).recoverKept()
             try target.prepare(keepingWALBefore: plan.divergence.fork.lsn, segmentBytes: control.segmentBytes)
             begin = try WALFetcher.position(of: plan.source, by: source)
             try context.cancellation.check(doing)
@@ -55,28 +55,28 @@ struct Rewind {
         do {
             let prefetch = WALPrefetch(
                 instance: instance, plan: plan, segmentBytes: control.segmentBytes, renewal: context.renewal)
-            try prefetch.during { try target.lendData { _ = try runRewind(from: source) } }
+            try prefetch.during { try target.withDataMovedIn { _ = try runRewind(from: source) } }
             try complete(fetcher(), since: begin)
             try becomeStandby()
             try target.remove()
             try Files.removeDurably(instance.tornMarker)
         } catch {
-            throw Impossible("\(error)")
+            throw PermanentFailure("\(error)")
         }
     }
 
-    /// Runs pg_rewind, which reaches the source through a `RewindFilter`.
+    /// Runs pg_rewind, which reaches the source through a `RewindSourceProxy`.
     ///
     /// - Returns: the lines of pg_rewind's output.
     private func runRewind(from source: Connection, isDryRun: Bool = false) throws -> [String] {
-        try RewindFilter.serving(source, in: instance.runtimeDirectory) { filter in
+        try RewindSourceProxy.serving(source, in: instance.runtimeDirectory) { filter in
             let arguments =
                 [
                     "--target-pgdata", target.path, "--source-server", filter, "--no-ensure-shutdown",
                     "--progress",
                 ]
                 + (isDryRun ? ["--dry-run"] : [])
-            return try TransferProgram(context: context).run(
+            return try TransferProgramRunner(context: context).run(
                 "pg_rewind", arguments, from: plan.source, doing, isDryRun: isDryRun)
         }
     }
@@ -89,14 +89,14 @@ struct Rewind {
     private func checkTarget() throws -> ControlData {
         let control = try ControlData.read(instance)
         guard control.systemIdentifier == plan.systemIdentifier else {
-            throw Impossible(
+            throw PermanentFailure(
                 "\(doing): the local data has a different system identifier, \(control.systemIdentifier)")
         }
         guard control.state == .shutDown || control.state == .shutDownInRecovery else {
             throw PostgresError.refused(doing, "the local Postgres was not shut down cleanly")
         }
         guard control.checkpointTimeline == plan.divergence.end.timeline else {
-            throw Impossible(
+            throw PermanentFailure(
                 "\(doing): the last local checkpoint is on timeline \(control.checkpointTimeline), but the "
                     + "local WAL ends on timeline \(plan.divergence.end.timeline)")
         }
@@ -143,7 +143,7 @@ struct Rewind {
     /// that root has left there. An unreadable file would make pg_rewind fail after it has begun to change
     /// the data.
     private func checkSourceFiles(_ session: Connection) throws {
-        let question = SourceFiles.openingAll(major: session.version.major)
+        let question = SourceFileQueries.openingAll(major: session.version.major)
         do { try session.stream(question, until: context.cancellation) { _ in } } catch let error
             as PostgresError
         {
@@ -169,24 +169,24 @@ struct Rewind {
                 }
                 guard let missing = WALNames.segment(name, segmentBytes: fetcher.segmentBytes),
                     missing.number < fork.lsn.bytes / fetcher.segmentBytes
-                else { throw Impossible("\(doing): the local WAL segment \(name) was removed") }
+                else { throw PermanentFailure("\(doing): the local WAL segment \(name) was removed") }
                 context.note("fetching WAL segment \(name) from another member, because the rewind needs it")
                 try fetcher.fetch([name])
             }
         }
-        throw Impossible(
+        throw PermanentFailure(
             "\(doing): more than \(WALFetcher.limit) WAL segments that the rewind needs were removed")
     }
 
     /// Throws unless the output of the dry run confirms that a rewind is required and agrees with `fork`.
     /// `fork` is the point where the timelines diverged according to the cluster's shared state, which is
     /// authoritative. If pg_rewind disagrees, it is not run on the data.
-    private func checkDivergence(_ output: String, _ fork: Position) throws {
+    private func checkDivergence(_ output: String, _ fork: WALPosition) throws {
         let pattern = #/servers diverged at WAL location ([0-9A-F]+\/[0-9A-F]+) on timeline (\d+)/#
         guard let match = output.firstMatch(of: pattern), let lsn = LSN(String(match.1)),
             Timeline(match.2) == fork.timeline, lsn <= fork.lsn, !output.contains("no rewind required")
         else {
-            throw Impossible(
+            throw PermanentFailure(
                 "\(doing): pg_rewind did not confirm the agent's finding that a rewind is required and that "
                     + "the timelines diverged at \(fork). Output of pg_rewind: \(output)")
         }
@@ -201,7 +201,7 @@ struct Rewind {
     /// Runs `step`, and retries it every second for as long as the source is unreachable. After pg_rewind has
     /// run, a failure would force a clone, so waiting is cheaper. The agent cancels the rewind if another
     /// member becomes the primary.
-    private func outlastingOutages(_ step: () throws -> Void) throws {
+    private func retryingDuringOutages(_ step: () throws -> Void) throws {
         while true {
             do { return try step() } catch let error as PostgresError
                 where error.isOutage
@@ -235,7 +235,7 @@ struct Rewind {
                 "the result of pg_rewind is incomplete: the WAL start position in backup_label or the "
                     + "timeline history file is missing")
         }
-        try outlastingOutages { try fetcher.awaitFlush(of: plan.source, control.minimumRecovery.lsn) }
+        try retryingDuringOutages { try fetcher.awaitFlush(of: plan.source, control.minimumRecovery.lsn) }
         let size = fetcher.segmentBytes
         let last = control.minimumRecovery.lsn.bytes / size
         try target.returnKeptWAL(before: last, segmentBytes: size)
@@ -249,7 +249,7 @@ struct Rewind {
                 .progress("\(((last + 1 - min(number, last)) * size).byteSize) of WAL are left to fetch"))
             // A segment written since the rewind began is fetched only from the primary, because the other
             // standbys may not have all of it yet.
-            try outlastingOutages {
+            try retryingDuringOutages {
                 try fetcher.fetch([name], from: number >= begin.bytes / size ? [plan.source] : nil)
             }
         }
@@ -259,7 +259,7 @@ struct Rewind {
     /// Marks the complete WAL segments as archived (`.done`), as a walreceiver does. Without the marks,
     /// Postgres would archive the segments again after a promotion.
     private func markAsReceived(before last: UInt64, segmentBytes: UInt64) throws {
-        let marks = ArchiveMarks(context.wal)
+        let marks = ArchiveStatusFiles(context.wal)
         for name in try Files.list(context.wal.path)
         where WALNames.segment(name, segmentBytes: segmentBytes).map({ $0.number < last }) == true {
             try marks.addDone(name)

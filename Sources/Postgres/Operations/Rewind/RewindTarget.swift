@@ -30,7 +30,7 @@ package struct RewindTarget {
         }
     }
 
-    /// Prepares the directory for the real run of pg_rewind. The data is moved in later, by `lendData`.
+    /// Prepares the directory for the real run of pg_rewind. The data is moved in later, by `withDataMovedIn`.
     ///
     /// pg_rewind removes the local WAL, although replay must start in that WAL. So the segments before
     /// `fork`, where the timelines diverged, are preserved in `keptWAL`.
@@ -45,7 +45,7 @@ package struct RewindTarget {
 
     /// Moves Postgres's files into this directory, calls `rewind`, and moves the files back. If any of these
     /// steps fails, the data is unusable.
-    func lendData(to rewind: () throws -> Void) throws {
+    func withDataMovedIn(to rewind: () throws -> Void) throws {
         let version = try DataDirectory.version(instance)
         let links = try PostgresFiles.names(in: instance.data("pg_tblspc"), as: "pg_tblspc").compactMap {
             oid in
@@ -89,7 +89,7 @@ package struct RewindTarget {
         try Files.syncDirectory(instance.data("pg_wal"))
     }
 
-    /// Removes the directory and its content. This must not be called while `lendData` runs; at any other
+    /// Removes the directory and its content. This must not be called while `withDataMovedIn` runs; at any other
     /// time the content is not needed.
     package func remove() throws {
         for space in try Tablespace.linked(from: path) { try Files.removeTree(space.rewinding) }

@@ -7,7 +7,7 @@ struct WALPrefetch: Sendable {
     let instance: PostgresInstance
     let plan: RewindPlan
     let segmentBytes: UInt64
-    let renewal: LoginRenewal
+    let renewal: RenewableCredentials
 
     /// The disk space, in bytes, that prefetching leaves free. The diverged WAL is still on the disk at this
     /// time, and pg_rewind must not run out of space.

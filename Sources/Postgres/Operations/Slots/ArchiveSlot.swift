@@ -13,7 +13,7 @@ struct ArchiveSlot {
     /// Creates, advances or drops the slot, as `hold` requests.
     ///
     /// - Parameter isLost: Is set to true if Postgres has removed WAL that the slot was meant to retain.
-    func maintain(_ hold: ArchiveHold, isStandby: Bool, isLost: inout Bool) throws {
+    func maintain(_ hold: ArchiveWALRetention, isStandby: Bool, isLost: inout Bool) throws {
         let status = try query(
             "select coalesce(wal_status, '') from pg_replication_slots where slot_name = $1")
         if status != nil, status == "lost" || hold == .release {

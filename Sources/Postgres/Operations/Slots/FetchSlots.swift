@@ -22,25 +22,25 @@ struct FetchSlots {
         try files.discardFetched()
         let session = try plan.source.session(from: context.instance, until: .after(Self.sourceTimeout))
         let present = try files.present().map(\.name)
-        var intake = try SlotLoading(context: context).intake(beside: present.count)
+        var intake = try SlotCopyLoader(context: context).intake(beside: present.count)
         var reasons: [String] = []
         for name in plan.slots where !present.contains(name) {
             do {
                 let (slot, snapshot) = try read(name, session)
                 try intake.admit(slot)
-                try files.lay(slot, snapshot: snapshot)
+                try files.stageFetchedSlot(slot, snapshot: snapshot)
             } catch {
                 reasons.append("\(name): \(error)")
             }
         }
         guard reasons.count < plan.slots.count else {
             throw PostgresError.refused(
-                "copying logical slots of \(plan.source.member)", SlotLoading.brief(reasons))
+                "copying logical slots of \(plan.source.member)", SlotCopyLoader.brief(reasons))
         }
         if !reasons.isEmpty {
             context.note(
                 "some of the primary's logical slots could not be copied to this standby: "
-                    + "\(SlotLoading.brief(reasons))")
+                    + "\(SlotCopyLoader.brief(reasons))")
         }
         try SlotCopies(context: context).openLongSession().checkpoint { !context.cancellation.isCancelled }
     }

@@ -4,7 +4,7 @@ internal import Supervision
 /// other members, the slot that retains unarchived WAL, the slot-related settings, and a standby's copies of
 /// the primary's logical slots.
 struct MaintainSlots {
-    let care: SlotCare
+    let care: SlotMaintenancePlan
 
     /// Runs the maintenance. Among other things, it advances the slots that no standby is streaming from, and
     /// recreates the slots that have lost their WAL.
@@ -12,7 +12,7 @@ struct MaintainSlots {
     /// - Parameter found: Receives the report on the slots that exist afterwards. It may be set even if this
     ///   function throws, because some errors are thrown only at the end.
     func run(in context: OperationContext, found: inout SlotReport?, hasLostHold: inout Bool) throws {
-        let session = try Roles(context: context).openRepairSession(
+        let session = try RoleReconciler(context: context).openRepairSession(
             context.verified.credentials, pausesLogging: true)
         // If `openRepairSession` had to repair a role, it has resumed the session's logging or has opened a
         // different session. The logging must then be paused again.
@@ -35,11 +35,14 @@ struct MaintainSlots {
             } else if let credentials = context.verified.credentials {
                 // Repair the roles here too, because standbys could not reconnect if somebody had changed the
                 // replication password by hand.
-                try Roles(context: context).reconcileOwnRoles(session, credentials)
+                try RoleReconciler(context: context).reconcileOwnRoles(session, credentials)
             }
-            try FormerSlots(instance: context.instance).dropUnneeded(session, care.physical, in: context)
+            try PreviousManagerSlots(instance: context.instance).dropUnneeded(
+                session, care.physical, in: context)
         } catch { failure = error }
-        do { try ForkSegments(wal: context.wal).supply(by: session, until: context.deadline) } catch {
+        do {
+            try TimelineSegmentRebuilder(wal: context.wal).supply(by: session, until: context.deadline)
+        } catch {
             failure = failure ?? error
         }
         found = try SlotInventory(context: context).slotReport(session, isStandby: isStandby)
@@ -49,7 +52,9 @@ struct MaintainSlots {
 
     /// Maintains the slot that retains unarchived WAL. A failure is only reported, so that the other slots
     /// are still maintained when, for example, `max_replication_slots` leaves no room for this slot.
-    private func maintain(_ hold: ArchiveHold, _ slot: ArchiveSlot, _ isStandby: Bool, _ isLost: inout Bool) {
+    private func maintain(
+        _ hold: ArchiveWALRetention, _ slot: ArchiveSlot, _ isStandby: Bool, _ isLost: inout Bool
+    ) {
         var warning: String?
         do { try slot.maintain(hold, isStandby: isStandby, isLost: &isLost) } catch {
             warning =

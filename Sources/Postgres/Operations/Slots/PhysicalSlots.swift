@@ -34,7 +34,7 @@ struct PhysicalSlots {
         for name in wanted where !present.contains(name) { try create(session, name) }
     }
 
-    func maintainPhysical(_ session: Connection, _ goals: [SlotGoal]) throws {
+    func maintainPhysical(_ session: Connection, _ goals: [PhysicalSlotTarget]) throws {
         let slots = try ownSlots(session)
         for goal in goals {
             // The slot can be missing if the session was lost between dropping and recreating the slot.
@@ -55,7 +55,7 @@ struct PhysicalSlots {
     /// and the other cluster is this cluster's source.
     ///
     /// The slot's name ends with a hash of the other cluster's identifier. That identifier is read from the
-    /// replicated data (`RoleMarker`), so the slot of any third cluster is kept.
+    /// replicated data (`AgentRoleComment`), so the slot of any third cluster is kept.
     func dropSlotOfSource(_ session: Connection) throws {
         let question = """
             select slot_name from pg_replication_slots
@@ -64,8 +64,10 @@ struct PhysicalSlots {
         let unused = try session.query(question, [StandbySource.slotPrefix], until: context.deadline)
             .firstColumn
         if unused.isEmpty { return }
-        let suffixes = try RoleMarker.all(by: session, until: context.deadline).compactMap(RoleMarker.cluster)
-            .map(StandbySource.slotSuffix)
+        let suffixes = try AgentRoleComment.all(by: session, until: context.deadline).compactMap(
+            AgentRoleComment.cluster
+        )
+        .map(StandbySource.slotSuffix)
         for name in unused where suffixes.contains(where: name.hasSuffix) {
             _ = try session.query("select pg_drop_replication_slot($1)", [name], until: context.deadline)
             context.note(
@@ -75,7 +77,8 @@ struct PhysicalSlots {
         }
     }
 
-    private func move(_ session: Connection, _ slot: Slot, to reached: LSN, _ goal: SlotGoal) throws {
+    private func move(_ session: Connection, _ slot: Slot, to reached: LSN, _ goal: PhysicalSlotTarget) throws
+    {
         if slot.keepsRows, goal.streamsElsewhere, try renew(session, slot, for: reached) { return }
         guard let restart = slot.restart, reached > restart else { return }
         _ = try session.query(

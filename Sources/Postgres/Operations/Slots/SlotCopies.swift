@@ -20,8 +20,8 @@ package struct SlotCopies {
         return try Connection.open(parameters, inOneOf: [database], until: context.deadline)
     }
 
-    func maintainSlotCopies(_ session: Connection, _ care: SlotCare) throws {
-        var record = try SlotRecord.read(instance)
+    func maintainSlotCopies(_ session: Connection, _ care: SlotMaintenancePlan) throws {
+        var record = try SlotCopyRegistry.read(instance)
         let hadCopies = !record.copies.isEmpty
         for slot in try SlotInventory(context: context).standbySlots(session)
         where record.copies[slot.name] == nil {
@@ -49,7 +49,7 @@ package struct SlotCopies {
     }
 
     func dropSlotCopy(_ session: Connection, _ name: String) throws(PostgresError) {
-        try endUser(of: name, session)
+        try terminateSlotUser(of: name, session)
         _ = try session.query(
             """
             select pg_drop_replication_slot(slot_name) from pg_replication_slots
@@ -59,7 +59,7 @@ package struct SlotCopies {
 
     /// Terminates the process that is using the slot, if there is one, and waits up to 5 seconds for it to
     /// exit.
-    func endUser(of slot: String, _ session: Connection) throws(PostgresError) {
+    func terminateSlotUser(of slot: String, _ session: Connection) throws(PostgresError) {
         _ = try session.query(
             """
             select pg_terminate_backend(active_pid, 5000) from pg_replication_slots
@@ -73,7 +73,7 @@ package struct SlotCopies {
     /// - Parameter limit: The deadline for all steps together. If it is nil, each step gets `advanceTimeout`.
     /// - Returns: The first error, or nil if there was none. After an ordinary SQL error, the remaining slots
     ///   are still tried.
-    func advance(_ steps: [SlotCare.Advance], until limit: Deadline? = nil) -> PostgresError? {
+    func advance(_ steps: [SlotMaintenancePlan.SlotAdvance], until limit: Deadline? = nil) -> PostgresError? {
         var failure: PostgresError?
         var open: (database: String, session: Connection)?
         for step in steps.sorted(by: { ($0.database, $0.slot) < ($1.database, $1.slot) }) {
@@ -108,12 +108,14 @@ package struct SlotCopies {
     }
 
     /// Joins slot names into a comma-separated list for an event message. A long list is shortened.
-    package static func list(_ names: [String]) -> String { SlotList.abridged(names).joined(separator: ", ") }
+    package static func list(_ names: [String]) -> String {
+        PrimarySlotList.abridged(names).joined(separator: ", ")
+    }
 
     /// Turns the slot copies into ordinary slots, now that this member is the primary. A copy that was never
     /// proven safe is dropped instead, because vacuum may have removed catalog rows that it needs.
     func releaseSlotCopies(_ session: Connection) throws {
-        var record = try SlotRecord.read(instance)
+        var record = try SlotCopyRegistry.read(instance)
         if record.copies.isEmpty { return }
         for name in record.unproven { try dropSlotCopy(session, name) }
         record.keepOnly([])

@@ -118,7 +118,7 @@ package struct SlotFiles {
     package func discardFetched() throws { try Files.removeTree(fetched) }
 
     /// Stores a slot that was fetched from the primary, and its decoding snapshot, in the staging directory.
-    func lay(_ slot: SlotState, snapshot: [UInt8]?) throws {
+    func stageFetchedSlot(_ slot: SlotState, snapshot: [UInt8]?) throws {
         try Files.makeDirectory(fetched)
         let path = "\(fetched)/\(slot.name)"
         try Files.makeDirectory(path)
@@ -164,32 +164,32 @@ package struct SlotFiles {
 /// Postgres reads the file as a configuration file, and the records are comment lines in it. The file turns
 /// `hot_standby_feedback` on exactly while there are copies. Without that feedback, the primary would vacuum
 /// away catalog rows that the copies need.
-package struct SlotRecord {
+package struct SlotCopyRegistry {
     package static let fileName = "matriarch_slots.conf"
-    /// The special value of `SlotCopy.provenIn` for slots that this Postgres had when it was the primary
+    /// The special value of `SlotCopyState.provenIn` for slots that this Postgres had when it was the primary
     /// itself.
     static let formerPrimary = "former-primary"
-    /// The special value of `SlotCopy.provenIn` for slots that Postgres created through
+    /// The special value of `SlotCopyState.provenIn` for slots that Postgres created through
     /// `sync_replication_slots`.
     static let synced = "synced"
 
     let instance: PostgresInstance
-    package private(set) var copies: [String: SlotCopy] = [:]
+    package private(set) var copies: [String: SlotCopyState] = [:]
 
     private var path: String { instance.data(Self.fileName) }
 
-    package static func read(_ instance: PostgresInstance) throws -> SlotRecord {
-        var record = SlotRecord(instance: instance)
+    package static func read(_ instance: PostgresInstance) throws -> SlotCopyRegistry {
+        var record = SlotCopyRegistry(instance: instance)
         guard Files.exists(record.path) else { return record }
         for line in try Files.readText(record.path).split(separator: "\n") {
             let words = line.split(separator: " ").map(String.init)
             guard words.count >= 3, words[0] == "#", words[1] == "slot" else { continue }
-            record.copies[words[2]] = SlotCopy(provenIn: words.count > 3 ? words[3] : nil)
+            record.copies[words[2]] = SlotCopyState(provenIn: words.count > 3 ? words[3] : nil)
         }
         return record
     }
 
-    mutating func note(_ name: String, provenIn era: String?) { copies[name] = SlotCopy(provenIn: era) }
+    mutating func note(_ name: String, provenIn era: String?) { copies[name] = SlotCopyState(provenIn: era) }
     mutating func keepOnly(_ names: [String]) { copies = copies.filter { names.contains($0.key) } }
 
     /// The names of the slot copies that are not proven safe: vacuum may have removed catalog rows that they

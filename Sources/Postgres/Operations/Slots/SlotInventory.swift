@@ -30,11 +30,12 @@ struct SlotInventory {
     /// Returns the local logical slots. The property `copy` is set on each slot that is a copy of a slot on
     /// the primary. A slot that Postgres created through `sync_replication_slots` always counts as a copy.
     func standbySlots(_ session: Connection, isPromoted: Bool = false) throws -> [LogicalSlot] {
-        let copies = try SlotRecord.read(context.instance).copies
+        let copies = try SlotCopyRegistry.read(context.instance).copies
         return try logicalSlots(session, isStandby: !isPromoted, until: context.deadline).map { slot in
             var slot = slot
             slot.copy =
-                copies[slot.name] ?? (slot.isSynced == true ? SlotCopy(provenIn: SlotRecord.synced) : nil)
+                copies[slot.name]
+                ?? (slot.isSynced == true ? SlotCopyState(provenIn: SlotCopyRegistry.synced) : nil)
             return slot
         }
     }
@@ -57,9 +58,9 @@ struct SlotInventory {
             where slot_type = 'physical' and catalog_xmin is not null and starts_with(slot_name, 'matriarch_')
             order by slot_name
             """, until: limit
-        ).cells.compactMap { row -> HeldCatalog? in
+        ).cells.compactMap { row -> RetainedCatalogXmin? in
             guard let slot = row[0], let xmin = row[1].flatMap({ TransactionID($0) }) else { return nil }
-            return HeldCatalog(slot: slot, xmin: xmin)
+            return RetainedCatalogXmin(slot: slot, xmin: xmin)
         }
         let slots = try logicalSlots(session, isStandby: false, until: limit).filter { !$0.isLost }
         return SlotReport(era: era, held: slots.isEmpty ? [] : held, logical: slots)

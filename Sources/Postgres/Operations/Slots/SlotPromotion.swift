@@ -19,13 +19,13 @@ struct SlotPromotion {
     /// This function runs twice. The first run is before the promotion, while no consumer can connect. The
     /// second is after the promotion, for the slots that Postgres synced and for WAL that had not been
     /// replayed yet. An error is only reported, and does not stop the promotion.
-    func settleSlotCopies(_ session: Connection, _ list: SlotList?) {
+    func settleSlotCopies(_ session: Connection, _ list: PrimarySlotList?) {
         do {
             let isPromoted = !Files.exists(context.instance.standbySignal)
             let copies = try SlotInventory(context: context).standbySlots(session, isPromoted: isPromoted)
                 .filter { $0.copy != nil }
             if copies.isEmpty { return }
-            let care = list?.care(atPromotionOf: copies) ?? SlotCare([])
+            let care = list?.care(atPromotionOf: copies) ?? SlotMaintenancePlan([])
             let synced = copies.filter { $0.isSynced == true }.map(\.name)
             let unproven = copies.filter { $0.copy?.provenIn == nil && !care.drop.contains($0.name) }.map(
                 \.name)
@@ -54,7 +54,7 @@ struct SlotPromotion {
         }
     }
 
-    private func catchUp(_ steps: [SlotCare.Advance], _ session: Connection) throws {
+    private func catchUp(_ steps: [SlotMaintenancePlan.SlotAdvance], _ session: Connection) throws {
         let end = try session.query("select pg_last_wal_replay_lsn()", until: context.deadline).value ?? "0/0"
         // Skip any slot whose consumer has already confirmed a position at or beyond the end of the old
         // timeline.
@@ -63,7 +63,7 @@ struct SlotPromotion {
             until: context.deadline
         ).firstColumn
         let steps = steps.filter { behind.contains($0.slot) }
-        for step in steps { try SlotCopies(context: context).endUser(of: step.slot, session) }
+        for step in steps { try SlotCopies(context: context).terminateSlotUser(of: step.slot, session) }
         if let failure = SlotCopies(context: context).advance(steps, until: .after(Self.catchUpTimeout)) {
             throw failure
         }
@@ -73,9 +73,9 @@ struct SlotPromotion {
     /// advanced after the promotion. On a primary, advancing a failover slot waits for the standbys in that
     /// setting, and no standby is following yet. The new primary's first slot maintenance restores the
     /// setting.
-    private func prepareCatchUp(after list: SlotList?, _ session: Connection) throws {
+    private func prepareCatchUp(after list: PrimarySlotList?, _ session: Connection) throws {
         let copies = try SlotInventory(context: context).standbySlots(session).filter { $0.copy != nil }
-        var record = try SlotRecord.read(context.instance)
+        var record = try SlotCopyRegistry.read(context.instance)
         for slot in copies { record.note(slot.name, provenIn: slot.copy?.provenIn) }
         try record.write()
         if list?.care(atPromotionOf: copies.filter { $0.isFailover == true }).advance.isEmpty == false {

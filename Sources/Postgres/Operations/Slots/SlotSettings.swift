@@ -21,10 +21,12 @@ struct SlotSettings {
     /// not thrown, so that the slots themselves are still maintained.
     ///
     /// - Parameter standbys: The standbys that stream from this primary; nil if this member is a standby.
-    func maintainSlotSettings(_ session: Connection, standbys: [SlotCare.Standby]?, isDemoted: Bool) {
+    func maintainSlotSettings(
+        _ session: Connection, standbys: [SlotMaintenancePlan.StandbySlot]?, isDemoted: Bool
+    ) {
         var failure: String?
         do {
-            let hasCopies = try standbys == nil && !SlotRecord.read(instance).copies.isEmpty
+            let hasCopies = try standbys == nil && !SlotCopyRegistry.read(instance).copies.isEmpty
             let overrides = SettingOverrides(instance: instance, session: session, deadline: context.deadline)
             // Restore `hot_standby_feedback`, in case the agent exited while `renewFeedback` had it turned
             // off.
@@ -74,7 +76,9 @@ struct SlotSettings {
     /// A member keeps no slot for itself. So a list that names a member's slot that is missing here was
     /// probably written for another primary. The slots of all standbys that may become the primary are then
     /// added.
-    static func awaited(_ requested: String, present: [String], standbys: [SlotCare.Standby]?) -> String {
+    static func awaited(_ requested: String, present: [String], standbys: [SlotMaintenancePlan.StandbySlot]?)
+        -> String
+    {
         let named = requested.lowercased().split { $0 == "," || $0 == "\"" || $0.isWhitespace }.map(
             String.init)
         var names = named.filter(present.contains)

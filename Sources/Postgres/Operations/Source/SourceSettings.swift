@@ -37,7 +37,7 @@ struct SourceSettings {
             try Files.move(path, to: path + Self.asideSuffix)
         }
         let heading = "# These settings were copied from the source cluster.\n"
-        let text = heading + lines.joined() + Initialize.settings
+        let text = heading + lines.joined() + InitializeDataDirectory.settings
         try Files.replaceDurably(backup + "/postgresql.conf", Array(text.utf8))
         for name in ["postgresql.auto.conf", Self.marker] {
             try Files.replaceDurably("\(backup)/\(name)", [])

@@ -5,16 +5,16 @@ internal import Supervision
 /// replicates. The slot is created on the source host that this cluster needs to stream from, and is dropped
 /// on the source's other standbys (docs/internals/standby-clusters.md: The slot).
 struct SourceSlot {
-    typealias Answer = SurveySource.Answer
+    typealias ProbedHost = SourceClusterProbe.ProbedHost
 
     let instance: PostgresInstance
     /// The state of the local Postgres; nil unless it is running as a standby.
     let local: PostgresReport?
     /// The preferred host to stream from: the source's primary or, if there is none, the standby with the
     /// most WAL.
-    let best: Answer
+    let best: ProbedHost
     /// The source's standbys other than `best`, ordered so that the standby with the most WAL comes first.
-    let others: [Answer]
+    let others: [ProbedHost]
 
     private static let (exists, isMissing, isActive, isInvalid) = ("42710", "42704", "55006", "55000")
     private static let walIsRemoved = "58P01"
@@ -22,7 +22,7 @@ struct SourceSlot {
     private var name: String { best.upstream.slot }
     private var deadline: Deadline { .after(.seconds(3)) }
 
-    func tend(_ view: inout SourceView) {
+    func maintainSourceSlot(_ view: inout SourceClusterStatus) {
         if local?.streaming == true, !others.contains(where: feeds) {
             if feeds(best), best.server.isPrimary { for host in others { drop(at: host, &view) } }
             return
@@ -35,18 +35,18 @@ struct SourceSlot {
         }
     }
 
-    private func feeds(_ host: Answer) -> Bool {
+    private func feeds(_ host: ProbedHost) -> Bool {
         local?.streaming == true && local?.streamingFrom == "\(host.upstream.address):\(host.upstream.port)"
     }
 
     /// Returns whether a standby of the source can stream the WAL that this member needs, and if so creates
     /// the slot on that standby. Streaming is tested first, so that no slot is left on a standby that lacks
     /// the WAL.
-    private func serves(_ host: Answer, _ view: inout SourceView) -> Bool {
+    private func serves(_ host: ProbedHost, _ view: inout SourceClusterStatus) -> Bool {
         guard let own = local?.position else { return false }
         do throws(PostgresError) {
             try host.session.tryStreaming(from: own, until: .after(.milliseconds(500)))
-            try prepare(try SurveySource.ask(host.upstream, from: instance), &view)
+            try prepare(try SourceClusterProbe.ask(host.upstream, from: instance), &view)
             return true
         } catch { return false }
     }
@@ -54,7 +54,7 @@ struct SourceSlot {
     /// Creates the slot on `host` if it is missing, and tests whether the host can stream the WAL that this
     /// member needs. The slot is missing after a failover of the source, or if the source's HA manager has
     /// dropped it. A slot that Postgres has invalidated is recreated.
-    private func prepare(_ host: Answer, _ view: inout SourceView) throws(PostgresError) {
+    private func prepare(_ host: ProbedHost, _ view: inout SourceClusterStatus) throws(PostgresError) {
         view.hostsWithoutSlot.removeAll { $0 == host.server.host }
         let isNew = try make(on: host.session)
         guard let local, let own = local.position, local.gate == .open, !local.hasBacklog else { return }
@@ -68,7 +68,7 @@ struct SourceSlot {
             // The slot is in use because the local WAL receiver has just connected, so streaming works.
             if error.state?.code == Self.isActive { return }
             guard slot != nil, error.state?.code == Self.isInvalid else { throw error }
-            let session = try SurveySource.ask(host.upstream, from: instance).session
+            let session = try SourceClusterProbe.ask(host.upstream, from: instance).session
             _ = try session.command("DROP_REPLICATION_SLOT \(name)", until: deadline)
             _ = try make(on: session)
             Log.notice(
@@ -92,7 +92,7 @@ struct SourceSlot {
 
     /// Drops this cluster's slot on a standby of the source. An unused slot would retain WAL on that standby.
     /// Through `hot_standby_feedback` it would also hold back vacuum on the source's primary.
-    private func drop(at host: Answer, _ view: inout SourceView) {
+    private func drop(at host: ProbedHost, _ view: inout SourceClusterStatus) {
         guard !view.hostsWithoutSlot.contains(host.server.host) else { return }
         do throws(PostgresError) {
             // Check first whether the slot exists, because dropping a missing slot would put an error into

@@ -8,7 +8,7 @@ internal import Supervision
 /// that may stream WAL, even on a server that Matriarch does not manage.
 struct CompareWAL {
     /// The position where the local WAL ends.
-    let own: Position
+    let own: WALPosition
     let context: OperationContext
 
     /// The most bytes of one segment that are compared before a position. A walsender sends this much WAL in
@@ -20,7 +20,7 @@ struct CompareWAL {
     private static let timeout = Duration.seconds(15)
 
     func run(with upstream: Upstream, of system: UInt64) throws -> WALComparison {
-        let answer = try SurveySource.ask(upstream, from: context.instance)
+        let answer = try SourceClusterProbe.ask(upstream, from: context.instance)
         guard answer.server.systemIdentifier == system else {
             throw PostgresError.refused(
                 "comparing WAL with \(upstream.address)",
@@ -34,17 +34,19 @@ struct CompareWAL {
     /// used afterwards.
     ///
     /// - Parameter history: the history of the other server's current timeline.
-    func run(with answer: SurveySource.Answer, history theirs: TimelineHistory) throws -> WALComparison {
+    func run(with answer: SourceClusterProbe.ProbedHost, history theirs: TimelineHistory) throws
+        -> WALComparison
+    {
         let size = try ControlData.read(context.instance).segmentBytes
         let ours = context.wal.history(own.timeline) ?? TimelineHistory(parsing: "")
         let end = answer.server.position
         var unused: Connection? = answer.session
         func theirBytes(_ range: Range<UInt64>) throws -> [UInt8]? {
             let session =
-                try unused.take() ?? SurveySource.ask(answer.upstream, from: context.instance).session
+                try unused.take() ?? SourceClusterProbe.ask(answer.upstream, from: context.instance).session
             let timeline = theirs.timeline(
                 of: range.lowerBound / size, segmentBytes: size, newest: end.timeline)
-            let start = Position(timeline: timeline, lsn: LSN(range.lowerBound))
+            let start = WALPosition(timeline: timeline, lsn: LSN(range.lowerBound))
             return try session.readWAL(from: start, count: range.count, until: .after(Self.timeout))
         }
         return try WALComparison(
@@ -76,7 +78,7 @@ struct CompareWAL {
         guard Files.exists(path) else { return nil }
         // After a WAL switch, the rest of a segment is zeros, which would match any other history. So at a
         // segment boundary the comparison stops at the end of the segment's last record.
-        let files = WALEnd(wal: context.wal, timeline: timeline, segmentBytes: size)
+        let files = WALEndFinder(wal: context.wal, timeline: timeline, segmentBytes: size)
         guard let end = upper % size == 0 ? try files.read(inSegment: number)?.bytes : upper else {
             return nil
         }

@@ -18,7 +18,7 @@ struct FetchWAL {
     func run() throws {
         let postmaster = try RunningStandby(context: context).standbyPostmaster(doing)
         try fetchHistories()
-        try ClosedStandby(instance: context.instance).forget()
+        try UnconnectableStandby(instance: context.instance).forget()
         let control = try ControlData.read(context.instance)
         let fetcher = WALFetcher(
             instance: context.instance, wal: context.wal, sources: isArchived ? [] : [plan.source],
@@ -33,13 +33,15 @@ struct FetchWAL {
                 "there is nothing to fetch yet",
                 "only whole WAL segments can be fetched, and the next WAL segment is not complete yet")
         }
-        do { try fetcher.fetch(names, atLeast: 2) } catch let lack as Impossible {
+        do { try fetcher.fetch(names, atLeast: 2) } catch let lack as PermanentFailure {
             throw PostgresError.refused(doing, lack.description)
         }
         guard isArchived else {
             // The segments are marked as archived, as a walreceiver would mark them. Otherwise Postgres would
             // archive them again after a promotion.
-            for name in names where try fetcher.holds(name) { try ArchiveMarks(context.wal).addDone(name) }
+            for name in names where try fetcher.holds(name) {
+                try ArchiveStatusFiles(context.wal).addDone(name)
+            }
             return
         }
         context.note(
@@ -83,7 +85,7 @@ struct FetchWAL {
         // file, so it sees none of the new timelines until all files are present.
         for timeline in (plan.end.timeline + 1...plan.source.timeline).reversed() {
             let name = WALNames.history(timeline)
-            let bytes = try LinkedSettings.bytes(of: "pg_wal/\(name)", at: session)
+            let bytes = try SymlinkedConfigFetcher.bytes(of: "pg_wal/\(name)", at: session)
             if bytes == nil, timeline == plan.source.timeline {
                 throw PostgresError.refused(doing, "\(plan.source.member) does not have the WAL file \(name)")
             }

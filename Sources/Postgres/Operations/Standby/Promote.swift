@@ -26,16 +26,16 @@ struct Promote {
         // such interval while Postgres sleeps between attempts to get WAL.
         if try context.gate.retryQuickly() { try Postmaster.find(context.instance)?.signal(SIGHUP) }
         let report = OperationContext.report(by: context.statusQuery)
-        if report.state == .standby, ClosedStandby(instance: context.instance).end != nil,
+        if report.state == .standby, UnconnectableStandby(instance: context.instance).end != nil,
             !context.acceptsSessions()
         {
-            return try promoteUnseen(doing, in: context)
+            return try promoteBySignal(doing, in: context)
         }
         let session = try context.statusQuery.connected(until: .after(.seconds(5)))
         if report.state == .primary, report.position?.timeline == plan.timeline {
             return try promoted(session, in: context)
         }
-        guard report.state == .standby, let end = report.settled else {
+        guard report.state == .standby, let end = report.finalWALPosition else {
             throw PostgresError.refused(
                 doing,
                 "Postgres is not ready for promotion: it must be a standby that has stopped receiving WAL "
@@ -46,7 +46,7 @@ struct Promote {
         try checkPlaceholder(session, doing)
         try RunningStandby(context: context).endClientSessions(session)
         SlotPromotion(context: context).settleSlotCopies(session, plan.slots)
-        try ClosedStandby(instance: context.instance).forget()
+        try UnconnectableStandby(instance: context.instance).forget()
         do { try RecycledSegments(wal: context.wal).discard(after: end) } catch {
             Log.warning(
                 "the agent could not remove the recycled WAL segments before the promotion; Postgres will "
@@ -60,11 +60,12 @@ struct Promote {
 
     /// Promotes a standby that refuses connections. Like `pg_ctl promote`, the method creates the `promote`
     /// file and sends SIGUSR1 to the postmaster.
-    private func promoteUnseen(_ doing: String, in context: OperationContext) throws -> PostgresOutcome.Result
+    private func promoteBySignal(_ doing: String, in context: OperationContext) throws
+        -> PostgresOutcome.Result
     {
         let instance = context.instance
-        guard let end = ClosedStandby(instance: instance).end else {
-            throw Impossible("\(doing): the end of the local WAL is not known")
+        guard let end = UnconnectableStandby(instance: instance).end else {
+            throw PermanentFailure("\(doing): the end of the local WAL is not known")
         }
         try context.wal.reserve(plan.timeline, from: end.timeline)
         guard try Files.readText(context.settings.file).contains(ManagedSettings.placeholderName) else {
@@ -77,7 +78,7 @@ struct Promote {
             )
         }
         let postmaster = try RunningStandby(context: context).standbyPostmaster(doing)
-        try ClosedStandby(instance: instance).forget()
+        try UnconnectableStandby(instance: instance).forget()
         try Files.replaceDurably(instance.data("promote"), [])
         try postmaster.signal(SIGUSR1)
         let limit = Deadline.after(Self.promotionTimeout)
@@ -118,7 +119,8 @@ struct Promote {
         var (nextSweep, nextProgress) = (
             Deadline.after(RunningStandby.sessionTimeout), Deadline.after(Self.progressInterval)
         )
-        let isPromoted = try Wait.run(Self.promotionTimeout, every: .milliseconds(2)) { wait -> Bool? in
+        let isPromoted = try ProgressTimeout.run(Self.promotionTimeout, every: .milliseconds(2)) {
+            wait -> Bool? in
             let row = try session.query(
                 "select pg_is_in_recovery(), pg_last_wal_replay_lsn()", until: wait.deadline
             ).first

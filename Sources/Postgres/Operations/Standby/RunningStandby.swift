@@ -1,7 +1,7 @@
 internal import Platform
 internal import Supervision
 
-/// The steps on a running standby that the operations `Freeze`, `Follow` and `Promote` share.
+/// The steps on a running standby that the operations `FreezeStandbyOperation`, `FollowUpstreamOperation` and `Promote` share.
 struct RunningStandby {
     let context: OperationContext
 
@@ -33,7 +33,7 @@ struct RunningStandby {
 
     /// Terminates all client sessions if `report` shows that a session blocks replay and the time `nextSweep`
     /// has passed.
-    func clearReplay(_ report: PostgresReport?, _ nextSweep: inout Instant) throws {
+    func unblockReplay(_ report: PostgresReport?, _ nextSweep: inout Instant) throws {
         guard report?.isReplayHeldUp == true, nextSweep.isPast else { return }
         try endClientSessions(try context.statusQuery.connected(until: .after(Self.settleTimeout)))
         nextSweep = Deadline.after(Self.sessionTimeout)

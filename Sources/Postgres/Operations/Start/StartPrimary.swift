@@ -24,8 +24,8 @@ struct StartPrimary {
         try context.requireNoOtherPostmaster("starting the primary")
         try DataDirectory.checkForStart(instance)
         try context.gate.close()
-        try ClosedStandby(instance: instance).forget()
-        try Launcher(context: context).prepareStart(configuration)
+        try UnconnectableStandby(instance: instance).forget()
+        try PostmasterLauncher(context: context).prepareStart(configuration)
         for name in ["standby.signal", "recovery.signal"] { try Files.removeDurably(instance.data(name)) }
         // The saved access rules of an adopted data directory are removed now. Other members may clone this
         // primary once it runs, and the clones must not contain those files.
@@ -33,7 +33,7 @@ struct StartPrimary {
             try Files.removeDurably(path)
         }
         try Files.removeDurably(instance.adoptedMarker)
-        try Launcher(context: context).start(after: nil)
+        try PostmasterLauncher(context: context).start(after: nil)
         // The data now belongs to the cluster. With the marker, a later bootstrap would take the data for the
         // leftover of a failed attempt.
         try Files.removeDurably(instance.bootstrapMarker)

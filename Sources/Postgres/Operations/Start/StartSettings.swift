@@ -38,7 +38,7 @@ struct StartSettings {
     private func startSizes(standbyAfter control: ControlData?) throws -> [(String, String)] {
         let least = try leastSizes(control ?? ControlData.read(instance))
         var sizes: [(String, String)] = []
-        let filed = try filedValues()
+        let filed = try valuesInConfigFiles()
         for (name, needed) in least.merging(control?.required ?? [:], uniquingKeysWith: max) where needed > 0
         {
             let own = try size(name, filedAs: filed[name])
@@ -59,7 +59,7 @@ struct StartSettings {
         let isAmple =
             Files.exists(instance.bootstrapMarker)
             || control.required["max_wal_senders"] ?? 0 >= ManagedSettings.walSenders
-        let kept = try KeptSettings(of: instance)
+        let kept = try PreservedAdoptedSettings(of: instance)
         return [
             "max_wal_senders": kept.number("max_wal_senders")
                 ?? (isAmple ? ManagedSettings.walSenders : ManagedSettings.fewWALSenders),
@@ -70,14 +70,14 @@ struct StartSettings {
         ]
     }
 
-    func ownSize(_ name: String) throws -> Int { try size(name, filedAs: try filedValues()[name]) }
+    func ownSize(_ name: String) throws -> Int { try size(name, filedAs: try valuesInConfigFiles()[name]) }
 
-    private func filedValues() throws -> [String: String] {
+    private func valuesInConfigFiles() throws -> [String: String] {
         try ["postgresql.conf", "postgresql.auto.conf"].map(instance.data).filter(Files.exists)
             .flatMap { try SettingLine.flattened(try SettingLine.all(in: $0), of: $0) }.values
     }
 
-    /// Returns the numeric value of the setting `name`, whose text in the configuration files is `filed` (nil
+    /// Returns the numeric value of the setting `name`, whose text in the configuration files is `valueFromConfigFiles` (nil
     /// if the files do not set it). Postgres also accepts forms such as `010`, `0x10` and `1e2`, so anything
     /// but a plain decimal number is evaluated by `postgres -C`.
     private func size(_ name: String, filedAs filed: String?) throws -> Int {

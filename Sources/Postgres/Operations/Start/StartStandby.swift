@@ -1,7 +1,7 @@
 internal import Platform
 internal import Supervision
 
-/// Starts Postgres as a standby that receives no WAL yet. Its walreceiver cannot connect until the `Follow`
+/// Starts Postgres as a standby that receives no WAL yet. Its walreceiver cannot connect until the `FollowUpstreamOperation`
 /// operation opens the `Gate`.
 struct StartStandby {
     let configuration: ManagedConfiguration
@@ -17,20 +17,20 @@ struct StartStandby {
         try context.requireNoOtherPostmaster("starting the standby")
         try DataDirectory.checkForStart(instance)
         if configuration.isKnownStandby, !Files.exists(instance.standbySignal) {
-            throw Impossible(
+            throw PermanentFailure(
                 "standby.signal is gone from this standby's data directory, so Postgres may have run as a "
                     + "primary. Possible causes: somebody promoted Postgres by hand, or removed the file")
         }
         try context.gate.close()
         // The recorded end of the WAL is discarded, because somebody may have changed the data directory
         // while Postgres was stopped.
-        try ClosedStandby(instance: instance).forget()
+        try UnconnectableStandby(instance: instance).forget()
         try Files.removeDurably(instance.data("recovery.signal"))
         try Files.replaceDurably(instance.standbySignal, [])
         // The marker of adopted data can go, because the agent's state file already has all that the agent
         // needs to know about that data's history.
         try Files.removeDurably(instance.adoptedMarker)
-        try Launcher(context: context).prepareStart(configuration)
+        try PostmasterLauncher(context: context).prepareStart(configuration)
         let control = try ControlData.read(instance)
         try UnreplayedWAL(context: context, control: control).cut(past: configuration.forksToCut)
         let removed = try context.wal.sanitize(
@@ -42,10 +42,10 @@ struct StartStandby {
             )
         }
         if !control.wasRecovering {
-            try SlotLoading(context: context).adoptOwnSlots()
-            LeftoverWAL(context: context).noteLeftovers()
+            try SlotCopyLoader(context: context).adoptOwnSlots()
+            LeftoverWALArchiver(context: context).noteLeftovers()
         }
-        try SlotLoading(context: context).prepareSlotCopies()
-        try Launcher(context: context).start(after: control)
+        try SlotCopyLoader(context: context).prepareSlotCopies()
+        try PostmasterLauncher(context: context).start(after: control)
     }
 }

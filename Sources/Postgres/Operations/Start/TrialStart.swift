@@ -18,7 +18,7 @@ struct TrialStart {
     private static let serverLogLimit = 4 << 20
     /// The logging settings for the trial start. Each log line begins with the backend type of its process,
     /// which `fatalMessage` relies on.
-    private static let logging = PrivateServer.messages + [("log_line_prefix", "%b: ")]
+    private static let logging = TemporaryPostgresServer.messages + [("log_line_prefix", "%b: ")]
 
     /// Returns the error to report for a Postgres that exited right after its start. The cause is either a
     /// port that is in use, or the message from a trial start.
@@ -47,7 +47,8 @@ struct TrialStart {
                 try Shutdown(context: context).stop(Self.trialTimeout)
                 return nil
             }
-            Deadline.pause(Deadline.rest(since: began, within: OperationContext.startPollInterval))
+            Deadline.pause(
+                Deadline.growingPollInterval(since: began, within: OperationContext.startPollInterval))
         }
         let text = String(
             decoding: try Files.read(serverLog, at: 0, count: Self.serverLogLimit), as: UTF8.self)

@@ -15,7 +15,7 @@ enum IdleSessions {
     /// state change, so the name changes as soon as the session is used.
     private static let idle = """
         select pid, pid || ' ' || state_change as name from pg_stat_get_activity(null)
-        where \(Drain.isClient) and state = 'idle'
+        where \(ClientSessionDrain.isClient) and state = 'idle'
         """
 
     static func names(on session: Connection, until end: Deadline) throws(PostgresError) -> Set<String> {
@@ -41,7 +41,7 @@ enum IdleSessions {
             names = names.dropFirst(batch)
             let ended = try session.query(question, [list], until: context.deadline).cells
             var left = ended.compactMap { $0[0].flatMap { Int32($0) } }
-            let isGone = Wait.run(timeout, every: .milliseconds(2)) { wait -> Bool? in
+            let isGone = ProgressTimeout.run(timeout, every: .milliseconds(2)) { wait -> Bool? in
                 left.removeAll { ProcessTable.entry($0) == nil }
                 wait.progress(to: left.count)
                 return left.isEmpty ? true : nil

@@ -35,7 +35,7 @@ struct PrepareStop {
     func run(in context: OperationContext) throws -> (shortest: Duration?, idleSessions: Int) {
         let session = try context.openSession()
         let idle = try IdleSessions.names(on: session, until: context.deadline)
-        var rounds = CheckpointRounds()
+        var rounds = CheckpointRepeatPolicy()
         let prewarm = warming.map { Prewarm($0, in: context) }
         defer { prewarm?.finish() }
         repeat { try checkpoint(&rounds, session, in: context) } while successor != nil && rounds.isAnotherDue
@@ -56,13 +56,13 @@ struct PrepareStop {
         if try (mode == "off" ? beginSegment(session, in: context) : fillSegment(session, in: context))
             || isFilled
         {
-            try StandbyFlush(standby: successor, timeout: Self.successorTimeout).wait(on: session)
+            try StandbyFlushWaiter(standby: successor, timeout: Self.successorTimeout).wait(on: session)
         }
         return (rounds.shortest, idleSessions)
     }
 
     private func checkpoint(
-        _ rounds: inout CheckpointRounds, _ session: Connection, in context: OperationContext
+        _ rounds: inout CheckpointRepeatPolicy, _ session: Connection, in context: OperationContext
     ) throws {
         let began = BootClock.now()
         let former = rounds.shortest.map { "; the previous checkpoint took \($0.wholeSeconds) s" } ?? ""

@@ -33,7 +33,8 @@ struct Shutdown {
             var end = Deadline.after(bound)
             let granted = checkpointer == nil ? milliseconds : UInt32(Self.longestBound.milliseconds)
             _ = try context.guardEndpoint.ask(.stop(.fast, boundMilliseconds: granted))
-            var stragglers = Stragglers(instance: context.instance, postmaster: pid, dispensable: dispensable)
+            var stragglers = ShutdownBlockerTerminator(
+                instance: context.instance, postmaster: pid, dispensable: dispensable)
             var progress = checkpointer?.progress
             let before = checkpointer?.writtenBytes ?? 0
             try awaitEnd(hurrying: &stragglers, until: end) {
@@ -91,9 +92,9 @@ struct Shutdown {
     /// - Parameter postpone: a closure that is called periodically and returns the deadline, which it may
     ///   extend.
     private func awaitEnd(
-        hurrying stragglers: inout Stragglers, until first: Deadline, postpone: () -> Deadline
+        hurrying stragglers: inout ShutdownBlockerTerminator, until first: Deadline, postpone: () -> Deadline
     ) throws {
-        var (end, nextLook) = (first, Deadline.after(Stragglers.gracePeriod))
+        var (end, nextLook) = (first, Deadline.after(ShutdownBlockerTerminator.gracePeriod))
         let postmaster = try ProcessTable.entry(stragglers.postmaster).flatMap { try ProcessHandle($0) }
         while try context.guardEndpoint.state().postmaster != nil {
             if end.isPast { _ = try context.guardEndpoint.ask(.stop(.fast, boundMilliseconds: 0)) }
@@ -102,14 +103,14 @@ struct Shutdown {
                     .timedOut, "stopping Postgres",
                     "some Postgres processes can't be killed: check the disk and dmesg")
             }
-            stragglers.leaveBehind()
+            stragglers.terminateDispensableWalsenders()
             if nextLook.isPast {
                 for text in stragglers.hurry() { context.note(text) }
-                (end, nextLook) = (postpone(), Deadline.after(Stragglers.interval))
+                (end, nextLook) = (postpone(), Deadline.after(ShutdownBlockerTerminator.interval))
             }
             // This waits on the postmaster's process while it lives. Afterwards the guard only has to reap
             // the remaining children, so the loop polls every 2 ms.
-            if postmaster?.waitUntilGone(until: .after(Stragglers.glance / 4)) != false {
+            if postmaster?.waitUntilGone(until: .after(ShutdownBlockerTerminator.glance / 4)) != false {
                 Deadline.pause(.milliseconds(2))
             }
         }

@@ -10,11 +10,12 @@ extension PostgresInstance {
     private static let mostFindings = 100
     /// The minimum time that must remain before the deadline for the check of another database to begin.
     private static let timeForOne = Duration.milliseconds(300)
-    private static let doctorsTour = Mutex(DatabaseTour())
+    private static let doctorsTour = Mutex(DatabaseRotation())
 
     /// Collects the findings of each database for `matriarch doctor`. On a primary, the databases with
     /// unlogged tables are checked first.
-    func databaseFindings(_ session: Connection, until deadline: Deadline) throws(PostgresError) -> [Finding]
+    func databaseFindings(_ session: Connection, until deadline: Deadline) throws(PostgresError)
+        -> [DiagnosticFinding]
     {
         let all = try databases(session, until: deadline)
         let isPrimary = !Files.exists(standbySignal)
@@ -24,7 +25,7 @@ extension PostgresInstance {
         var tour = Self.doctorsTour.withLock { $0 }
         defer { Self.doctorsTour.withLock { $0 = tour } }
         let ordered = names.filter(first.contains) + names.filter { !first.contains($0) }
-        return ask(HealthQuestion.ofEachDatabase, in: ordered, on: &tour, until: deadline)
+        return ask(HealthQuery.ofEachDatabase, in: ordered, on: &tour, until: deadline)
     }
 
     /// Returns warnings about the unlogged tables and sequences that a switchover from this primary would
@@ -36,8 +37,8 @@ extension PostgresInstance {
             // After the deadline, the remaining databases are included without a look at their files, so that
             // the result reports them as unchecked.
             let names = all.filter { deadline.isPast || hasUnloggedRelations($0) }.map(\.name)
-            var tour = DatabaseTour()
-            return ask(HealthQuestion.unlogged, in: names, on: &tour, until: deadline).map(\.text)
+            var tour = DatabaseRotation()
+            return ask(HealthQuery.unlogged, in: names, on: &tour, until: deadline).map(\.text)
         } catch { return ["could not check for unlogged tables, which a switchover empties: \(error)"] }
     }
 
@@ -68,19 +69,20 @@ extension PostgresInstance {
     }
 
     private func ask(
-        _ questions: [HealthQuestion], in names: [String], on tour: inout DatabaseTour,
+        _ questions: [HealthQuery], in names: [String], on tour: inout DatabaseRotation,
         until deadline: Deadline
-    ) -> [Finding] {
-        var findings: [Finding] = []
+    ) -> [DiagnosticFinding] {
+        var findings: [DiagnosticFinding] = []
         var parameters = localParameters
         parameters["options"]? += SessionOptions.text(["lock_timeout=200ms"])
         let left = tour.run(names, until: deadline - Self.timeForOne) { name in
             do throws(PostgresError) {
                 let session = try Connection.open(parameters, inOneOf: [name], until: deadline)
-                findings += try HealthQuestion.findings(questions, by: session, until: deadline)
+                findings += try HealthQuery.findings(questions, by: session, until: deadline)
             } catch {
-                let severity = error.isDamage ? Finding.Severity.warning : .note
-                findings.append(Finding(severity, "databases", "\(name) was not checked: \(error.message)"))
+                let severity = error.isDamage ? DiagnosticFinding.Severity.warning : .note
+                findings.append(
+                    DiagnosticFinding(severity, "databases", "\(name) was not checked: \(error.message)"))
             }
             return findings.count < Self.mostFindings
         }
@@ -88,6 +90,6 @@ extension PostgresInstance {
         let text =
             "only \(names.count - left.count) of \(names.count) databases were checked; the first "
             + "unchecked database is \(next)"
-        return findings + [Finding(.note, "databases", text)]
+        return findings + [DiagnosticFinding(.note, "databases", text)]
     }
 }

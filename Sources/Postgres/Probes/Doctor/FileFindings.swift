@@ -6,17 +6,17 @@ public import Supervision
 extension PostgresInstance {
     /// Finds the local files that would make a rewind or a clone fail, whether this node is the source or the
     /// target. This call blocks on disk I/O, so it must not run on the agent's control thread.
-    public func fileFindings(within budget: Duration) -> [Finding] {
+    public func fileFindings(within budget: Duration) -> [DiagnosticFinding] {
         guard Files.exists(data("global/pg_control")), !Files.exists(tornMarker) else { return [] }
         let inspection = FileInspection(instance: self, deadline: .after(budget))
         do {
             let found = inspection.paths + (try inspection.backupObstacles() + inspection.rewindObstacles())
-            var seen: Set<Finding> = []
+            var seen: Set<DiagnosticFinding> = []
             return found.filter { seen.insert($0).inserted }
         } catch {
             let problem = "the files in \(dataDirectory) can't be checked: \(error)"
             return inspection.paths + [
-                Finding(.warning, "files", problem, remedy: "ls -la \(dataDirectory)")
+                DiagnosticFinding(.warning, "files", problem, remedy: "ls -la \(dataDirectory)")
             ]
         }
     }
@@ -36,17 +36,17 @@ private struct FileInspection {
     /// limited because the names are passed to `find` as command-line arguments.
     private static let mostNames = 10_000
 
-    var paths: [Finding] {
-        var found: [Finding] = []
+    var paths: [DiagnosticFinding] {
+        var found: [DiagnosticFinding] = []
         func warn(_ problem: String, _ remedy: String) {
-            found.append(Finding(.warning, "files", problem, remedy: remedy))
+            found.append(DiagnosticFinding(.warning, "files", problem, remedy: remedy))
         }
         let (parent, storage) = (Files.directory(of: instance.dataDirectory), WALStorage(instance: instance))
         if access(parent, W_OK | X_OK) != 0 {
             warn(
                 "a rewind or a clone of this node would fail: the agent can't write in \(parent)",
                 "if other programs use that directory, move the data into a directory of its own; otherwise: "
-                    + "chown \(OwnUser.name) \(Self.quoted(parent))")
+                    + "chown \(CurrentUser.name) \(Self.quoted(parent))")
         }
         do {
             try storage.check()
@@ -82,14 +82,14 @@ private struct FileInspection {
     /// Finds the files that would make `pg_basebackup` fail or copy too much. That program reads every file
     /// of its source, except for symbolic links, sockets, FIFOs and the directories that it excludes. The
     /// directories of the databases are skipped here, because `rewindObstacles` checks them.
-    func backupObstacles() throws -> [Finding] {
+    func backupObstacles() throws -> [DiagnosticFinding] {
         let skipped = "[.]/(pg_(wal|dynshmem|notify|replslot|serial|snapshots|stat_tmp|subtrans)|base/[0-9]+)"
         let start =
             [".", "-regextype", "posix-extended", "(", "-regex", skipped, "-o", "-name", "pgsql_tmp*"]
             + [")", "-prune", "-o", "(", "-type", "f", "-o", "-type", "d", ")"]
         let unreadable = ["(", "!", "-readable", "-o", "-type", "d", "!", "-executable", ")"]
         let long = ["-regex", "[.]/.{\(Self.longestPath + 1),}"]
-        let (user, away) = (OwnUser.name, "move it out of the data directory")
+        let (user, away) = (CurrentUser.name, "move it out of the data directory")
         var found = try find(start + unreadable) { path in
             (
                 "a clone from this node would fail: \(user) can't read \(path)",
@@ -117,7 +117,7 @@ private struct FileInspection {
     /// Finds the entries in Postgres's own directories that would make `pg_rewind` fail. That program reads
     /// these files on its source and writes them on its target, so each must be a readable and writable
     /// regular file or directory.
-    func rewindObstacles() throws -> [Finding] {
+    func rewindObstacles() throws -> [DiagnosticFinding] {
         let version = try DataDirectory.version(instance)
         var starts: [String] = []
         for directory in PostgresFiles.directories where Files.isDirectory(instance.data(directory)) {
@@ -135,9 +135,9 @@ private struct FileInspection {
         return try find(["-H"] + starts + ["-name", "pgsql_tmp*", "-prune", "-o"] + odd) { path in
             (
                 "a rewind or a clone would fail: \(path) is in a directory of Postgres, but is not a "
-                    + "regular file that \(OwnUser.name) can read and write",
+                    + "regular file that \(CurrentUser.name) can read and write",
                 "if it is a symbolic link, stop matriarchd and Postgres, then replace the link with "
-                    + "its target file. Otherwise run: chown \(OwnUser.name) \(path); chmod u+rw \(path). "
+                    + "its target file. Otherwise run: chown \(CurrentUser.name) \(path); chmod u+rw \(path). "
                     + "Move the file away only if you are sure that PostgreSQL does not need it"
             )
         }
@@ -148,7 +148,7 @@ private struct FileInspection {
     /// that contain arbitrary bytes.
     private func find(
         _ arguments: [String], _ describe: (String) -> (problem: String, remedy: String)
-    ) throws -> [Finding] {
+    ) throws -> [DiagnosticFinding] {
         let (exit, output, _) = try ChildProcess.run(
             "/usr/bin/find", arguments + ["-print0", "-prune"],
             environment: PostgresInstance.plainEnvironment,
@@ -161,18 +161,18 @@ private struct FileInspection {
             }
         var findings = paths.sorted().prefix(Self.mostFindings).map { path in
             let (problem, remedy) = describe(Self.quoted(path))
-            return Finding(.warning, "files", problem, remedy: remedy)
+            return DiagnosticFinding(.warning, "files", problem, remedy: remedy)
         }
         if paths.count > Self.mostFindings {
             let more = "more files than those listed have the same problem in \(instance.dataDirectory)"
             findings.append(
-                Finding(
+                DiagnosticFinding(
                     .warning, "files", more, remedy: "fix the listed files, then run matriarch doctor again"))
         }
         if case .signal = exit {
             let cut = "the check of the files in \(instance.dataDirectory) timed out: not all were checked"
-            let remedy = "as \(OwnUser.name): find \(Self.quoted(instance.dataDirectory))/ ! -readable"
-            findings.append(Finding(.note, "files", cut, remedy: remedy))
+            let remedy = "as \(CurrentUser.name): find \(Self.quoted(instance.dataDirectory))/ ! -readable"
+            findings.append(DiagnosticFinding(.note, "files", cut, remedy: remedy))
         }
         return findings
     }

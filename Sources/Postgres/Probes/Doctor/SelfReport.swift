@@ -4,9 +4,9 @@ public import Supervision
 /// An SQL query with which `matriarch doctor` looks for a condition that is likely to cause trouble later.
 /// The query returns one row for each problem, with two columns: a description of the problem, and how to
 /// repair it.
-struct HealthQuestion {
+struct HealthQuery {
     let subject: String
-    let severity: Finding.Severity
+    let severity: DiagnosticFinding.Severity
     var needs = PostgresVersion.Feature.baseline
     let statement: String
 
@@ -20,12 +20,12 @@ struct HealthQuestion {
         + logins
 
     static func findings(
-        _ questions: [HealthQuestion], by session: Connection, until deadline: Deadline
-    ) throws(PostgresError) -> [Finding] {
-        var findings: [Finding] = []
+        _ questions: [HealthQuery], by session: Connection, until deadline: Deadline
+    ) throws(PostgresError) -> [DiagnosticFinding] {
+        var findings: [DiagnosticFinding] = []
         for question in questions where session.version.has(question.needs) {
             findings += try session.query(question.statement, until: deadline).cells.map { row in
-                Finding(question.severity, question.subject, row[0] ?? "", remedy: row[1])
+                DiagnosticFinding(question.severity, question.subject, row[0] ?? "", remedy: row[1])
             }
         }
         return findings
@@ -40,7 +40,7 @@ struct HealthQuestion {
                || 'in the database of the transaction: commit prepared %L, or rollback prepared %1$L', gid)
         """
 
-    private static let prepared = HealthQuestion(
+    private static let prepared = HealthQuery(
         subject: "transactions", severity: .warning,
         statement: """
             select 'a prepared transaction is unfinished in database ' || database
@@ -49,7 +49,7 @@ struct HealthQuestion {
             from pg_prepared_xacts order by prepared limit 5
             """)
 
-    private static let checksums = HealthQuestion(
+    private static let checksums = HealthQuery(
         subject: "checksums", severity: .note,
         statement: """
             select 'data_checksums is off: corruption on disk is found late, and spreads to clones',
@@ -61,7 +61,7 @@ struct HealthQuestion {
     /// Finds the inactive replication slots that hold more WAL than `max_wal_size`, or have lost WAL.
     /// Matriarch's own slots are excluded, because the agent keeps them on purpose and limits how much WAL
     /// they hold.
-    private static let slots = HealthQuestion(
+    private static let slots = HealthQuery(
         subject: "slots", severity: .warning,
         statement: """
             select 'replication slot ' || slot_name || ' is inactive' || case when wal_status = 'lost'
@@ -74,7 +74,7 @@ struct HealthQuestion {
                   and slot_name not like 'matriarch\\_%' order by slot_name
             """)
 
-    private static let formerSlots = HealthQuestion(
+    private static let formerSlots = HealthQuery(
         subject: "slots", severity: .warning,
         statement: """
             select 'replication slot ' || slot_name || ' of the former manager is inactive, '
@@ -84,11 +84,11 @@ struct HealthQuestion {
                        || quote_literal(slot_name) || ')'
             from pg_replication_slots
             where not active and (pg_stat_file(
-                'pg_replslot/' || slot_name || '/\(FormerSlots.markName)', true)).size is not null
+                'pg_replslot/' || slot_name || '/\(PreviousManagerSlots.markName)', true)).size is not null
             order by slot_name
             """)
 
-    private static let replay = HealthQuestion(
+    private static let replay = HealthQuery(
         subject: "replay", severity: .warning,
         statement: """
             select 'max_standby_streaming_delay = -1: one long query on a standby can delay '
@@ -104,7 +104,7 @@ struct HealthQuestion {
     /// or a buffer pin, the query reports the session with the oldest transaction, as the most likely cause.
     /// The session's query text is not reported, because it may contain secrets that only readers of
     /// `pg_stat_activity` may see.
-    private static let conflicts = HealthQuestion(
+    private static let conflicts = HealthQuery(
         subject: "replay", severity: .warning,
         statement: """
             select 'a query holds up WAL replay: '
@@ -140,19 +140,21 @@ extension PostgresInstance {
 
     /// Runs the health queries of `matriarch doctor` on the local Postgres, and returns their findings. This
     /// call blocks, so it must not run on the agent's control thread.
-    public func selfReport(within budget: Duration) -> [Finding] {
+    public func selfReport(within budget: Duration) -> [DiagnosticFinding] {
         let deadline = Deadline.after(budget)
         var findings = pathFindings
         do throws(PostgresError) {
             let session = try openSession(["lock_timeout=500ms"], until: deadline)
-            findings += try HealthQuestion.findings(HealthQuestion.all, by: session, until: deadline)
+            findings += try HealthQuery.findings(HealthQuery.all, by: session, until: deadline)
             findings += try libraryFindings(session, until: deadline)
             findings += try databaseFindings(session, until: deadline)
-            return findings.isEmpty ? [Finding(.ok, "postgres", "no harmful setting was found")] : findings
+            return findings.isEmpty
+                ? [DiagnosticFinding(.ok, "postgres", "no harmful setting was found")] : findings
         } catch {
             let remedy = "see the server log, and `matriarch status`"
             return findings + [
-                Finding(.warning, "postgres", "Postgres could not be queried: \(error)", remedy: remedy)
+                DiagnosticFinding(
+                    .warning, "postgres", "Postgres could not be queried: \(error)", remedy: remedy)
             ]
         }
     }
@@ -160,7 +162,7 @@ extension PostgresInstance {
     /// Finds the roles and databases that preload a library at login that is not installed on this member.
     /// Their sessions can't log in on this member.
     private func libraryFindings(_ session: Connection, until deadline: Deadline) throws(PostgresError)
-        -> [Finding]
+        -> [DiagnosticFinding]
     {
         let question = """
             select coalesce('role ' || rolname, 'all roles') || coalesce(' in database ' || datname, ''),
@@ -176,8 +178,9 @@ extension PostgresInstance {
             where line ~ '^(session|local)_preload_libraries=' order by 1 limit 1000
             """
         let findings = try session.query(question, until: deadline).cells.compactMap { row in
-            Libraries(self, path: row[3]).missing(in: row[2] ?? "", of: row[1] ?? "").first.map { library in
-                Finding(
+            SharedLibraryLocator(self, path: row[3]).missing(in: row[2] ?? "", of: row[1] ?? "").first.map {
+                library in
+                DiagnosticFinding(
                     .warning, "logins",
                     "\(row[0] ?? "") can't log in here: \(row[1] ?? "") lists the library \(library), "
                         + "which is not installed",
@@ -187,9 +190,9 @@ extension PostgresInstance {
         return Array(findings.prefix(20))
     }
 
-    private var pathFindings: [Finding] {
+    private var pathFindings: [DiagnosticFinding] {
         do { try DataDirectory.checkReplaceable(self) } catch {
-            return [Finding(.warning, "disk", error.doing, remedy: error.message)]
+            return [DiagnosticFinding(.warning, "disk", error.doing, remedy: error.message)]
         }
         return []
     }

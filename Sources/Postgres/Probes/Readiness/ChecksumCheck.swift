@@ -12,12 +12,12 @@ struct ChecksumCheck {
 
     /// The values that are needed to verify pages. They are nil until Postgres has been queried, and if data
     /// checksums are off.
-    private var layout: PageScan.Layout?
+    private var layout: PageScan.ChecksumParameters?
     private var lacksChecksums = false
     private var search = DamageSearch()
     /// The entries of `ReadinessPlan.suspectFiles` that have already been added to the `DamageRecord`. They
     /// are remembered so that each file is searched only once.
-    private var heard: [String] = []
+    private var recordedSuspectFiles: [String] = []
     /// A cache of the relation names of damaged files, keyed by file path.
     private var relations: [String: String] = [:]
     private var warning = ThrottledWarning()
@@ -57,14 +57,14 @@ struct ChecksumCheck {
             if let session { databases = try ask(session, under: postmaster) }
         } catch { failure = error.firstSentence }
         if lacksChecksums { return }
-        DamageRecord.suspect(plan.suspectFiles.filter { !heard.contains($0) }, at: instance)
-        heard = plan.suspectFiles
+        DamageRecord.suspect(plan.suspectFiles.filter { !recordedSuspectFiles.contains($0) }, at: instance)
+        recordedSuspectFiles = plan.suspectFiles
         advance(under: postmaster, checksClone: false)
         let record = DamageRecord.of(instance)
-        report.damagedFiles = record.shown.map(\.file.key)
+        report.damagedFiles = record.reportedPages.map(\.file.key)
         if let reason = reason(record, databases ?? [:], at: instance) {
             let kept =
-                PreviousData(instance: instance).isKept
+                PreviousDataDirectory(instance: instance).isKept
                 ? ". This member was cloned earlier, and its data from before that clone is still in "
                     + "\(instance.previousDirectory)" : ""
             let remedy =
@@ -85,7 +85,7 @@ struct ChecksumCheck {
         -> [String: String]
     {
         let deadline = Deadline.after(ReadinessProbe.timeout)
-        layout = try PageScan.Layout(session, until: deadline)
+        layout = try PageScan.ChecksumParameters(session, until: deadline)
         lacksChecksums = layout == nil
         let question = """
             select coalesce(nullif(datid, 0)::text, 'global'), coalesce(datname, current_database()),
@@ -109,7 +109,7 @@ struct ChecksumCheck {
     private mutating func reason(
         _ record: DamageRecord, _ databases: [String: String], at instance: PostgresInstance
     ) -> String? {
-        let places = record.shown.map { file, page in
+        let places = record.reportedPages.map { file, page in
             let place = "page \(page) of \(file.path)"
             guard let database = databases[file.database] else { return place }
             if relations[file.path] == nil {

@@ -24,7 +24,7 @@ struct ClientCheck {
     mutating func forget() { ownAddressBarredUntil = .zero }
 
     mutating func run(
-        _ plan: ReadinessPlan, _ server: ServerFacts, at instance: PostgresInstance,
+        _ plan: ReadinessPlan, _ server: ServerConfiguration, at instance: PostgresInstance,
         _ report: inout ReadinessReport
     ) {
         if server.hasTLS { Self.tryTLS(at: instance, on: plan.own.member, &report) }
@@ -143,7 +143,7 @@ struct ClientCheck {
             otherwise: "\(connection) reaches the primary")
     }
 
-    private static func handshake(with address: SocketAddress) -> CertificateCheck.Handshake {
+    private static func handshake(with address: SocketAddress) -> CertificateCheck.TLSHandshakeResult {
         guard let socket = try? Sockets.connectBlocking(to: address, timeout: ReadinessProbe.timeout) else {
             return .silence
         }
@@ -155,7 +155,7 @@ struct ClientCheck {
     /// can't detect that, because it overrides the setting. A value in the agent's own configuration file is
     /// no fault, because the agent sets it on purpose when a disk reaches `disk_read_only_at`.
     private static func checkWrites(
-        _ server: ServerFacts, at instance: PostgresInstance, _ report: inout ReadinessReport
+        _ server: ServerConfiguration, at instance: PostgresInstance, _ report: inout ReadinessReport
     ) {
         let name = "default_transaction_read_only"
         let faults = server.values(of: name).filter { setting in
@@ -179,17 +179,17 @@ struct ClientCheck {
         _ plan: ReadinessPlan, at instance: PostgresInstance, _ report: inout ReadinessReport
     ) {
         let hba: String
-        do { hba = try Files.readText(AccessRules.hbaFile(instance)) } catch {
+        do { hba = try Files.readText(AccessFileGenerator.hbaFile(instance)) } catch {
             let reason = "the access rules could not be checked: \(error)"
             return report.faults.append(
                 ReadinessFault(
                     .rules, reason,
                     remedy: "make the pg_hba file named in the error readable for the agent's user"))
         }
-        guard let failure = AccessRules.failure(in: hba) else {
+        guard let failure = AccessFileGenerator.failure(in: hba) else {
             return report.passed.append((.rules, "Postgres has loaded the cluster's access rules"))
         }
-        let rules = plan.access.flatMap { try? ClientRules($0) }
+        let rules = plan.access.flatMap { try? ParsedAccessRules($0) }
         let wouldLoad = try? rules.map { try TrialServer(instance).obstacle(toLoading: $0) == nil }
         report.faults.append(
             ReadinessFault(

@@ -9,12 +9,12 @@ internal import Supervision
 /// collations with that record.
 struct CollationCheck {
     /// The result of checking the collations of one database.
-    private struct Visit {
+    private struct DatabaseCheckResult {
         var uses: [CollationUse]
         /// The moment at which each collation in `uses` had last changed, as known when the database was
         /// searched for stale indexes. An element is nil if no change was recorded. The array is empty on a
         /// standby.
-        var changes: [CollationRecord.Moment?] = []
+        var changes: [CollationRecord.OIDAndXID?] = []
         /// On the primary, the indexes that must be rebuilt. On a standby, the indexes and partitioned tables
         /// that rely on a collation that differs from the primary's.
         var affected: [CollationCatalog.Relation]
@@ -27,7 +27,7 @@ struct CollationCheck {
     /// operator has requested a thorough check and is waiting for it.
     private static let (roundTime, thoroughRoundTime) = (Duration.seconds(1), Duration.seconds(8))
 
-    private var tour = DatabaseVisits<Visit>()
+    private var tour = DatabaseResultCache<DatabaseCheckResult>()
     private var digests: [String: String] = [:]
     /// The fingerprint of the collation libraries with which the databases were checked. Setting it to nil
     /// makes the next run check all databases again.
@@ -35,7 +35,7 @@ struct CollationCheck {
     private var isPrimary = false
     /// The last result for each database since this member became a primary or a standby. A result is
     /// reported until a later check of the same database succeeds.
-    private var lastVisits: [String: Visit] = [:]
+    private var lastVisits: [String: DatabaseCheckResult] = [:]
     private var record = CollationRecord()
     private var warning = ThrottledWarning()
     /// Whether the last run reached its time limit before it had checked all databases.
@@ -59,7 +59,7 @@ struct CollationCheck {
             if let session { gap = try survey(session, at: instance, until: end) }
         } catch { gap = error.firstSentence }
         let (memory, affected) = (
-            CollationMemory(instance: instance), AffectedRelations(lastVisits.mapValues(\.affected))
+            CollationCheckFile(instance: instance), AffectedRelations(lastVisits.mapValues(\.affected))
         )
         let listing =
             keep(affected, at: instance).map { "\($0) on that member lists all affected indexes; " } ?? ""
@@ -68,7 +68,8 @@ struct CollationCheck {
             let cause =
                 "a collation has changed since these indexes were built, so they may miss rows and allow "
                 + "duplicates; \(affected.summary)"
-            report.remainingWork.append(RemainingWork(.reindex, cause, remedy: listing + affected.rebuilding))
+            report.remainingWork.append(
+                RemainingWork(.reindex, cause, remedy: listing + affected.rebuildInstructions))
         }
         if let fault {
             report.faults.append(fault)
@@ -127,7 +128,7 @@ struct CollationCheck {
         let deadline = Deadline.after(Self.timeout)
         let isPrimary = try session.query("select pg_is_in_recovery()", until: deadline).value == "f"
         if isPrimary != self.isPrimary { (self.isPrimary, lastVisits, libraries) = (isPrimary, [:], nil) }
-        if case let present = CollationMemory(instance: instance).libraries, present != libraries {
+        if case let present = CollationCheckFile(instance: instance).libraries, present != libraries {
             (libraries, digests) = (present, [:])
             tour.forget()
         }
@@ -147,7 +148,8 @@ struct CollationCheck {
             let catalog = try CollationCatalog(session, timeout: Self.timeout)
             let uses = try catalog.uses(digests: &digests)
             if isPrimary { return try Self.observe(uses, in: &record, catalog) }
-            return Visit(uses: uses, affected: try catalog.relations(relyingOn: Self.differing(uses, before)))
+            return DatabaseCheckResult(
+                uses: uses, affected: try catalog.relations(relyingOn: Self.differing(uses, before)))
         }
         let wanted = isPrimary ? skipped.union(databases) : Set(databases)
         lastVisits = lastVisits.merging(tour.results) { $1 }.filter { wanted.contains($0.key) }
@@ -164,16 +166,16 @@ struct CollationCheck {
 
     private static func observe(
         _ uses: [CollationUse], in record: inout CollationRecord, _ catalog: CollationCatalog
-    ) throws(PostgresError) -> Visit {
+    ) throws(PostgresError) -> DatabaseCheckResult {
         for use in uses { try record.observe(use, now: catalog.now) }
-        return Visit(
+        return DatabaseCheckResult(
             uses: uses, changes: uses.map { record.entries[$0.key]?.changedAt },
             affected: try catalog.staleIndexes(of: uses, by: record))
     }
 
     /// Whether the result of a database's check is still valid. That is so if `record` matches all the
     /// database's collations, and lists no change to them that the check did not know about.
-    private static func isCurrent(_ visit: Visit, _ record: CollationRecord) -> Bool {
+    private static func isCurrent(_ visit: DatabaseCheckResult, _ record: CollationRecord) -> Bool {
         zip(visit.uses, visit.changes).allSatisfy { use, change in
             guard let entry = record.entries[use.key] else { return false }
             return entry.behaviour.matches(use.behaviour)

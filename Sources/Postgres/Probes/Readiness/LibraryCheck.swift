@@ -7,7 +7,7 @@ internal import Supervision
 /// need.
 struct LibraryCheck {
     /// The result of checking one database.
-    private struct Visit {
+    private struct DatabaseCheckResult {
         var libraries: [String] = []
         var error: String?
         /// The error with which Postgres refused a session in the database; nil if a session could be opened.
@@ -24,14 +24,15 @@ struct LibraryCheck {
     static let functionLibrariesQuery =
         "select distinct probin from pg_proc where oid >= 16384 and prolang = 13 order by 1"
 
-    private var tour = DatabaseVisits<Visit>()
+    private var tour = DatabaseResultCache<DatabaseCheckResult>()
 
     /// Discards the cached results, so that all databases are checked again. Call this method when Postgres's
     /// programs or libraries may have changed.
     mutating func forget() { tour.forget() }
 
     mutating func run(
-        _ server: ServerFacts, _ session: Connection, on member: MemberID, at instance: PostgresInstance,
+        _ server: ServerConfiguration, _ session: Connection, on member: MemberID,
+        at instance: PostgresInstance,
         _ report: inout ReadinessReport
     ) throws(PostgresError) {
         let databases = try instance.databases(session, until: .after(ReadinessProbe.timeout)).map(\.name)
@@ -81,13 +82,15 @@ struct LibraryCheck {
         return ReadinessFault(.libraries, reason, remedy: remedy)
     }
 
-    private func preloadFaults(_ server: ServerFacts, _ session: Connection, at instance: PostgresInstance)
+    private func preloadFaults(
+        _ server: ServerConfiguration, _ session: Connection, at instance: PostgresInstance
+    )
         throws(PostgresError) -> [ReadinessFault]
     {
         var tried: Set<[String]> = []
         for name in ["session_preload_libraries", "local_preload_libraries"] {
             for setting in server.values(of: name) {
-                let libraries = Libraries.names(in: setting.value).map { library in
+                let libraries = SharedLibraryLocator.names(in: setting.value).map { library in
                     let isPlugin = name == "local_preload_libraries" && !library.contains("/")
                     return isPlugin ? "$libdir/plugins/\(library)" : library
                 }
@@ -121,8 +124,10 @@ struct LibraryCheck {
     /// Opens a session in `database`, and loads the libraries of that database's C functions. Each database
     /// gets its own session, as its clients would, because the libraries of two databases may conflict with
     /// each other.
-    private static func visit(_ database: String, after last: Visit?, at instance: PostgresInstance)
-        throws(PostgresError) -> Visit
+    private static func visit(
+        _ database: String, after last: DatabaseCheckResult?, at instance: PostgresInstance
+    )
+        throws(PostgresError) -> DatabaseCheckResult
     {
         let deadline = Deadline.after(ReadinessProbe.timeout)
         let session: Connection
@@ -132,17 +137,17 @@ struct LibraryCheck {
             // Only errors that show a fault of this member become a result. Class XX is included because
             // Postgres reports a locale that is not installed as an internal error.
             guard error.isDamage || ["22", "58", "XX"].contains(error.state?.category) else { throw error }
-            return Visit(refusal: error)
+            return DatabaseCheckResult(refusal: error)
         }
         let libraries: [String]
         do { libraries = try session.query(Self.functionLibrariesQuery, until: deadline).firstColumn } catch {
             // Even this query can fail to load a library. TimescaleDB, for example, loads the library for the
             // database's extension version when a session runs its first statement.
             guard Self.isLoadFailure(error) else { throw error }
-            return Visit(error: error.message)
+            return DatabaseCheckResult(error: error.message)
         }
         if let last, last.libraries == libraries, last.isFlawless { return last }
-        return Visit(libraries: libraries, error: try Self.firstError(of: libraries, session))
+        return DatabaseCheckResult(libraries: libraries, error: try Self.firstError(of: libraries, session))
     }
 
     static func firstError(

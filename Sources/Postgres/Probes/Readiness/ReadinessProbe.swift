@@ -12,7 +12,7 @@ internal import Synchronization
 /// for changes, and continues any search for damaged pages.
 public final class ReadinessProbe: Sendable {
     /// The input that other threads give to the probe. Any change to it triggers a round of checks.
-    private struct Request: Equatable {
+    private struct ProbeInput: Equatable {
         var plan: ReadinessPlan?
         /// The problem that the more frequent `ConnectionProbe` has found; nil if it has found none.
         var symptom: String?
@@ -23,11 +23,11 @@ public final class ReadinessProbe: Sendable {
     }
 
     /// The state that the probe keeps from one round of checks to the next.
-    private struct Memory {
-        var request = Request()
+    private struct ProbeState {
+        var request = ProbeInput()
         var dueAt = Instant.zero
         var pause = ReadinessProbe.firstPause
-        var postmaster: ProcessTable.Entry.Name?
+        var postmaster: ProcessTable.Entry.ProcessIdentity?
         var clients = ClientCheck()
         var libraries = LibraryCheck()
         var start = StartCheck()
@@ -35,7 +35,7 @@ public final class ReadinessProbe: Sendable {
         var collations = CollationCheck()
         var upgradeWork = UpgradeWorkCheck()
         var workingSources: [MemberID] = []
-        var fitPgBackRest: Files.Stamp?
+        var fitPgBackRest: Files.FileVersionStamp?
     }
 
     /// A query whose result changes when the readiness checks should run again. It changes when a page has
@@ -61,8 +61,8 @@ public final class ReadinessProbe: Sendable {
     private let proxy: SocketAddress?
     private let publish: @Sendable (ReadinessReport) -> Void
     private let cloneChecked: @Sendable () -> Void
-    private let request = Mutex(Request())
-    private let thread: ProbeThread<Memory>
+    private let request = Mutex(ProbeInput())
+    private let thread: ProbeThread<ProbeState>
 
     /// Creates the probe. No check runs until `start` is called.
     ///
@@ -79,12 +79,13 @@ public final class ReadinessProbe: Sendable {
     ) throws(SystemError) {
         (self.instance, self.stateDirectory) = (instance, stateDirectory)
         (self.proxy, self.publish, self.cloneChecked) = (proxy, publish, cloneChecked)
-        thread = try ProbeThread(every: ReadinessReport.interval, whileWanted: Self.lookInterval, Memory())
+        thread = try ProbeThread(
+            every: ReadinessReport.interval, whileWanted: Self.lookInterval, ProbeState())
     }
 
     /// Starts the probe's thread, which runs until the process exits. Call this method only once.
     public func start() throws(SystemError) {
-        try thread.start(name: "readiness") { [self] _, memory in searched(look(memory)) }
+        try thread.start(name: "readiness") { [self] _, memory in continueDamageSearch(look(memory)) }
     }
 
     /// Updates the probe's input, and triggers a round of checks if the input has changed. Any thread may
@@ -117,10 +118,10 @@ public final class ReadinessProbe: Sendable {
 
     /// Continues the search for damaged pages for a short time, and returns the updated state. If the search
     /// changes the `DamageRecord`, a new round of checks becomes due at once.
-    private func searched(_ before: Memory) -> Memory {
+    private func continueDamageSearch(_ before: ProbeState) -> ProbeState {
         guard let plan = request.withLock({ $0.plan }) else { return before }
         let known = DamageRecord.of(instance)
-        guard !known.isSettled, let postmaster = Postmaster.find(instance),
+        guard !known.hasNothingPending, let postmaster = Postmaster.find(instance),
             postmaster.entry.name == before.postmaster
         else { return before }
         var memory = before
@@ -131,7 +132,7 @@ public final class ReadinessProbe: Sendable {
         return memory
     }
 
-    private func look(_ before: Memory) -> Memory {
+    private func look(_ before: ProbeState) -> ProbeState {
         let request = request.withLock { $0 }
         guard let plan = request.plan,
             request != before.request || before.dueAt.isPast || before.start.haveFilesChanged,
@@ -169,16 +170,16 @@ public final class ReadinessProbe: Sendable {
 
     /// Runs all readiness checks once. Returns their report, or nil if Postgres is starting or stopping.
     private func round(
-        _ plan: ReadinessPlan, _ postmaster: Postmaster, thoroughly: Bool, _ memory: inout Memory
+        _ plan: ReadinessPlan, _ postmaster: Postmaster, thoroughly: Bool, _ memory: inout ProbeState
     )
         -> ReadinessReport?
     {
         var report = ReadinessReport(takenAt: BootClock.now())
-        var (server, opened): (ServerFacts?, Connection?)
+        var (server, opened): (ServerConfiguration?, Connection?)
         do throws(PostgresError) {
             let session = try instance.openSession(
                 with: instance.quietParameters, until: .after(Self.timeout))
-            let facts = try ServerFacts(session)
+            let facts = try ServerConfiguration(session)
             (server, opened) = (facts, session)
             memory.clients.run(plan, facts, at: instance, &report)
             try memory.libraries.run(facts, session, on: plan.own.member, at: instance, &report)
@@ -190,11 +191,11 @@ public final class ReadinessProbe: Sendable {
             report.faults.append(fault)
         }
         if let duties = plan.duties, let opened {
-            var check = DutyCheck(
+            var check = PrimaryDutyCheck(
                 duties: duties, member: plan.own.member, instance: instance, session: opened,
-                fitProgram: memory.fitPgBackRest)
+                versionCheckedProgram: memory.fitPgBackRest)
             check.run(&report)
-            memory.fitPgBackRest = check.fitProgram
+            memory.fitPgBackRest = check.versionCheckedProgram
         }
         memory.checksums.run(plan, opened, under: postmaster, &report)
         ClientCheck.tryRules(plan, at: instance, &report)
@@ -221,7 +222,8 @@ public final class ReadinessProbe: Sendable {
                 // failure, because the member will soon report its restart itself.
                 if error.state?.category == "57" { continue }
                 working.removeAll { $0 == source.member }
-                report.failedSources.append(FailedSource(source.member, error: error.firstSentence))
+                report.failedSources.append(
+                    FailedReplicationSource(source.member, error: error.firstSentence))
             }
         }
         report.workingSources = working

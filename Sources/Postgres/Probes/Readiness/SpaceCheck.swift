@@ -27,7 +27,7 @@ enum SpaceCheck {
         }
         var unknown: SystemError?
         let lacks = needs.compactMap { path, bytes -> String? in
-            let space: Files.Space
+            let space: Files.FileSystemUsage
             do throws(SystemError) { space = try Files.space(at: path) } catch {
                 unknown = error
                 return nil
@@ -40,7 +40,7 @@ enum SpaceCheck {
                 ? "the file system of \(path) has only \(space.free >> 10) kB free" : nil
         }
         let fault = lacks.first.map {
-            ReadinessFault(.space, $0, remedy: Finding.fullDiskRemedy)
+            ReadinessFault(.space, $0, remedy: DiagnosticFinding.fullDiskRemedy)
         }
         if fault == nil, let unknown { return report.unproven.append((.space, "\(unknown)")) }
         report.conclude(

@@ -18,8 +18,8 @@ struct StartCheck {
     /// trial server.
     private static let freshness = Duration.seconds(60)
 
-    private var stamps: [String: Files.Stamp?] = [:]
-    private var settings: [ServerFacts.Setting] = []
+    private var stamps: [String: Files.FileVersionStamp?] = [:]
+    private var settings: [ServerConfiguration.Setting] = []
     private var dueAt = Instant.zero
     /// The result of the last trial start. A success holds the error message of the trial server, or nil if
     /// the server started. A failure means that the trial itself could not be carried out.
@@ -35,12 +35,12 @@ struct StartCheck {
     ///
     /// - Parameter server: The values read from the running Postgres, or nil if Postgres accepts no session.
     mutating func run(
-        _ server: ServerFacts?, on member: MemberID, at instance: PostgresInstance,
+        _ server: ServerConfiguration?, on member: MemberID, at instance: PostgresInstance,
         _ report: inout ReadinessReport
     ) {
         // The agent's own files are not watched, because the agent rewrites them before each start and at
         // each failover.
-        let own = [ManagedSettings.fileName, "matriarch_upstream.conf", SlotRecord.fileName].map(
+        let own = [ManagedSettings.fileName, "matriarch_upstream.conf", SlotCopyRegistry.fileName].map(
             instance.data)
         let settings = server?.inFiles.filter { !own.contains($0.origin) } ?? settings
         let paths = Self.paths(settings, at: instance) + (server?.libraryDirectories ?? Array(stamps.keys))
@@ -84,7 +84,7 @@ struct StartCheck {
     /// not. If it fails with the same files with which Postgres has just started, its error is saved in a
     /// file and is ignored from then on.
     private func refusal(at instance: PostgresInstance) throws -> String? {
-        guard let failure = try DryStart(TrialServer(instance)).failure() else { return nil }
+        guard let failure = try StartupDryRun(TrialServer(instance)).failure() else { return nil }
         let record = instance.runtimeDirectory + "/disproved-objection"
         if hasJustStartedWithTheseFiles(instance) { try Files.replace(record, failure) }
         return (try? Files.readText(record)) == failure ? nil : failure
@@ -97,7 +97,7 @@ struct StartCheck {
             let postmaster = Postmaster.find(instance),
             (Instant.zero + .milliseconds(postmaster.entry.startTime) * 10).elapsed < Self.freshness
         else { return false }
-        let rules = [AccessRules.hbaFile(instance), AccessRules.identFile(instance)]
+        let rules = [AccessFileGenerator.hbaFile(instance), AccessFileGenerator.identFile(instance)]
         // The files' timestamps are read again, because the trial server may have read an edit that was made
         // after `stamps` was filled.
         return stamps.keys.allSatisfy { path in
@@ -124,7 +124,9 @@ struct StartCheck {
 
     /// Returns the paths to watch for changes: the files that Postgres reads when it starts, and the
     /// directories in which a new configuration file could take effect.
-    private static func paths(_ settings: [ServerFacts.Setting], at instance: PostgresInstance) -> [String] {
+    private static func paths(_ settings: [ServerConfiguration.Setting], at instance: PostgresInstance)
+        -> [String]
+    {
         let sources = settings.map(\.origin).filter { !$0.isEmpty }
         let busy = [instance.dataDirectory, instance.runtimeDirectory]
         let directories = sources.map(Files.directory).filter { !busy.contains($0) }
@@ -135,6 +137,9 @@ struct StartCheck {
         let usual = ["postgresql.conf", "postgresql.auto.conf", ClusterSettingsFile.name].map(instance.data)
             .filter(Files.exists)
         return sources + directories + named + usual
-            + [instance.program("postgres"), AccessRules.hbaFile(instance), AccessRules.identFile(instance)]
+            + [
+                instance.program("postgres"), AccessFileGenerator.hbaFile(instance),
+                AccessFileGenerator.identFile(instance),
+            ]
     }
 }

@@ -6,7 +6,7 @@ internal import Supervision
 /// `CollationCheck` instead.
 struct UpgradeWorkCheck {
     /// The quoted names of the outdated extensions in each database.
-    private var tour = DatabaseVisits<[String]>()
+    private var tour = DatabaseResultCache<[String]>()
     /// The extension updates that the last successful search found; nil if it found none. The value keeps
     /// being reported while Postgres can't be queried.
     private var extensionUpdates: RemainingWork?

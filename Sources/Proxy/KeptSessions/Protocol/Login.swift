@@ -12,14 +12,14 @@ struct FirstLogin: Sendable {
 
     var canBeRepeated: Bool { !wasChallenged || proof != nil }
 
-    mutating func take(fromServer frame: Frame) {
+    mutating func handle(fromServer frame: ProtocolMessage) {
         let request = AuthenticationRequest(frame)
         if request != .accepted { wasChallenged = true }
         if request == .mechanisms { isScram = true }
         if request == .challenge, isScram { exchange += [SCRAM.comma] + frame.body.dropFirst(4) }
     }
 
-    mutating func take(fromClient frame: Frame) {
+    mutating func handle(fromClient frame: ProtocolMessage) {
         isScram = isScram && frame.body.count <= StartupPacket.limit && proof == nil
         guard isScram else { return }
         if exchange.isEmpty {
@@ -38,37 +38,39 @@ struct FirstLogin: Sendable {
 /// login.
 struct RepeatedLogin {
     private let first: FirstLogin
-    private let verifier: Verifier?
+    private let verifier: SCRAMVerifier?
     /// The channel binding data of the server's certificate. It is empty if the connection has no TLS.
     private let binding: [UInt8]
     /// Whether the server still has to prove that it belongs to the cluster. It proves this by a SCRAM
     /// exchange that is bound to its certificate.
-    private var isStranger: Bool
+    private var isServerUnverified: Bool
     private let nonce = (0..<18).map { _ in UInt8.random(in: 0...255) }.hexadecimal
     /// SCRAM's gs2-header followed by the channel binding data. It is empty until the exchange has begun.
     private var channel: [UInt8] = []
     private var expectedSignature: [UInt8]?
     private(set) var isAccepted = false
 
-    init(_ first: FirstLogin, verifier: Verifier?, binding: [UInt8], isStranger: Bool) {
-        (self.first, self.verifier, self.binding, self.isStranger) = (first, verifier, binding, isStranger)
+    init(_ first: FirstLogin, verifier: SCRAMVerifier?, binding: [UInt8], isStranger: Bool) {
+        (self.first, self.verifier, self.binding, self.isServerUnverified) = (
+            first, verifier, binding, isStranger
+        )
     }
 
     /// Returns the bytes to send in reply to the server's Authentication message `frame`. The result is empty
     /// if the message needs no reply.
-    mutating func answer(_ frame: Frame) throws(SessionObstacle) -> [UInt8] {
+    mutating func answer(_ frame: ProtocolMessage) throws(SessionObstacle) -> [UInt8] {
         let data = Array(frame.body.dropFirst(4))
         switch AuthenticationRequest(frame) {
-        case .accepted where !isStranger && expectedSignature == nil:
+        case .accepted where !isServerUnverified && expectedSignature == nil:
             isAccepted = true
             return []
         case .mechanisms where first.proof != nil: return try begin(among: data.split(separator: 0))
         case .challenge where !channel.isEmpty: return try prove(to: data)
         case .signature:
             guard let expected = expectedSignature.take(), let given = ScramSecret(base64: data.dropFirst(2)),
-                MessageCode.matches(given.bytes, expected)
+                HMACSHA256.matches(given.bytes, expected)
             else { throw .loginRefused }
-            isStranger = false
+            isServerUnverified = false
             return []
         default: throw .loginRefused
         }
@@ -76,7 +78,7 @@ struct RepeatedLogin {
 
     private mutating func begin(among offered: [ArraySlice<UInt8>]) throws(SessionObstacle) -> [UInt8] {
         let isBound = !binding.isEmpty && offered.contains(SCRAM.boundMechanism[...])
-        guard isBound || !isStranger else { throw .loginRefused }
+        guard isBound || !isServerUnverified else { throw .loginRefused }
         let header = isBound ? SCRAM.boundHeader : SCRAM.unboundHeader
         channel = header + (isBound ? binding : [])
         let mechanism = isBound ? SCRAM.boundMechanism : SCRAM.mechanism
@@ -91,6 +93,6 @@ struct RepeatedLogin {
             let proof = verifier.proof(of: exchange, from: firstProof, of: first.exchange)
         else { throw .passwordChanged }
         expectedSignature = verifier.signature(of: exchange)
-        return Frame("p", final + ",p=".utf8 + proof).bytes
+        return ProtocolMessage("p", final + ",p=".utf8 + proof).bytes
     }
 }

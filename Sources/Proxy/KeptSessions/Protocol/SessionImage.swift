@@ -55,21 +55,21 @@ struct SessionImage {
         where evtevent operator(pg_catalog.=) 'login' and evtenabled operator(pg_catalog.<>) 'D'
         """
 
-    static func recoveryEnd(in dialogue: Dialogue) -> UInt64? {
+    static func recoveryEnd(in dialogue: InternalQuery) -> UInt64? {
         dialogue.rows("recovery").first.flatMap { UInt64(String(decoding: $0.name, as: UTF8.self)) }
     }
 
     /// Returns the built-in settings among the result rows of the given `kinds`. A loaded library's settings
     /// are left out and treated as custom settings, because the next server loads the library only later.
-    static func values(_ kinds: [String], in dialogue: Dialogue) -> Values {
+    static func values(_ kinds: [String], in dialogue: InternalQuery) -> Values {
         let rows = kinds.flatMap(dialogue.rows).filter { !$0.name.contains(UInt8(ascii: ".")) }
         return Values(rows.map { ($0.name, $0.value ?? []) }) { first, _ in first }
     }
 
     // MARK: Restoring
 
-    func restoration(for user: [UInt8]) -> Dialogue {
-        var dialogue = Dialogue()
+    func restoration(for user: [UInt8]) -> InternalQuery {
+        var dialogue = InternalQuery()
         dialogue.transaction(failingAs: .setting) {
             // Check again for a login trigger, because one may have been created after the image was read.
             $0.run(Self.loginTriggerQuery)
@@ -81,7 +81,7 @@ struct SessionImage {
         return dialogue
     }
 
-    private func restoreSettings(in dialogue: inout Dialogue, for user: [UInt8]) {
+    private func restoreSettings(in dialogue: inout InternalQuery, for user: [UInt8]) {
         let set = "select pg_catalog.set_config($1, $2, false)"
         let (encoding, roleName) = ([UInt8]("client_encoding"), [UInt8]("role"))
         // Set `client_encoding` first, because all other names and values in the image are in that encoding.
@@ -100,7 +100,7 @@ struct SessionImage {
         dialogue.run(set, roleName, role)
     }
 
-    private func restoreStatements(in dialogue: inout Dialogue) {
+    private func restoreStatements(in dialogue: inout InternalQuery) {
         for statement in statements {
             if statement.isSimple, let text = statement.text {
                 dialogue.send(statement.parse(text, as: statement.name))
@@ -116,7 +116,7 @@ struct SessionImage {
 
     /// Checks the server's answers to the queries from `restoration(for:)`, and throws unless the session was
     /// restored exactly. `epoch` identifies the primary that answered.
-    func verify(_ dialogue: Dialogue, at epoch: UInt64) throws(SessionObstacle) {
+    func verify(_ dialogue: InternalQuery, at epoch: UInt64) throws(SessionObstacle) {
         guard dialogue.rows("obstacle").isEmpty else { throw .login }
         if let obstacle = dialogue.obstacle { throw obstacle }
         // If the session returns to the same primary, that primary may have crashed in the meantime and lost

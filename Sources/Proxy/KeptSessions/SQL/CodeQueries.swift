@@ -1,5 +1,5 @@
 /// The catalog queries that fetch a database's stored code (functions, views, policies and so on) for
-/// `DatabaseCode`. Any role may run them, and they lock only system catalogs. The queries compare OIDs with
+/// `StoredCodeAnalysis`. Any role may run them, and they lock only system catalogs. The queries compare OIDs with
 /// 16384, because objects with lower OIDs are built into Postgres.
 enum CodeQueries {
     static let version = """
@@ -7,16 +7,16 @@ enum CodeQueries {
         where oid >= 16384 and not pg_is_other_temp_schema(pronamespace)
         """
 
-    static func askForSources(in dialogue: inout Dialogue) {
-        let functions = "{\(CodeReader.functionNames.joined(separator: ","))}"
+    static func askForSources(in dialogue: inout InternalQuery) {
+        let functions = "{\(SQLCodeAnalyzer.functionNames.joined(separator: ","))}"
         let parameters = [name, computedName, functions]
         dialogue.run([UInt8](sources), parameters.map { [UInt8]($0) })
     }
 
-    static func askForUses(in dialogue: inout Dialogue) { dialogue.run(uses) }
+    static func askForUses(in dialogue: inout InternalQuery) { dialogue.run(uses) }
 
     /// The query for the stored code. From a stored expression tree it returns only the calls of the
-    /// functions in `CodeReader.functionNames`, each with the calls nested in its arguments, for `NodeTree`
+    /// functions in `SQLCodeAnalyzer.functionNames`, each with the calls nested in its arguments, for `NodeTree`
     /// to parse.
     ///
     /// Code in a language such as PL/Python is not analysed, so it is assumed to leave hidden state in the

@@ -1,4 +1,4 @@
-/// Describes how a piece of PL/pgSQL code assigns values to one of its variables. `CodeReader` uses the
+/// Describes how a piece of PL/pgSQL code assigns values to one of its variables. `SQLCodeAnalyzer` uses the
 /// result to decide whether it knows the text that an `EXECUTE` runs.
 enum CodeVariable: Equatable {
     /// The code neither declares nor changes the variable, which is therefore an argument or a column.
@@ -21,7 +21,7 @@ enum CodeVariable: Equatable {
                 ["into", "for", "foreach"].contains(before)
                 || isTarget
                     && ([",", ".", "strict"].contains(before) || [",", "."].contains(token.spelling))
-            let beginsStatement = before == "declare" || CodeReader.beforeStatement.contains(before)
+            let beginsStatement = before == "declare" || SQLCodeAnalyzer.beforeStatement.contains(before)
             // A parameter such as `$1` may be an alias of this variable, so a possible assignment to a
             // parameter makes the result unknown.
             if token.kind == .parameter, isTarget || isOutput || beginsStatement { return }
@@ -33,7 +33,7 @@ enum CodeVariable: Equatable {
             guard beginsStatement else { continue }
             let statement = code[(index + 1)...].expression()
             let isDeclaration = ["declare", ";"].contains(before) && statement.first?.spelling != "alias"
-            // Statements in valid code do not overlap, so the limit on `searched` rejects no valid code. It
+            // Statements in valid code do not overlap, so the limit on `continueDamageSearch` rejects no valid code. It
             // only keeps the running time linear.
             searched += statement.count
             guard isInBody ? isAssigned : isDeclaration, searched <= code.count else { return }

@@ -45,7 +45,7 @@ struct NodeTree {
             }
             word = []
             if byte == Self.open {
-                if depth < Limit.sqlDepth {
+                if depth < ProxyLimits.sqlDepth {
                     children.append(NodeTree(&rest, depth: depth + 1))
                 } else {
                     skipped += 1

@@ -52,7 +52,7 @@ struct SQLLexer: Sendable {
         while offset < bytes.count {
             let byte = bytes[offset]
             var isUsed = true
-            let kind = take(byte, &isUsed)
+            let kind = handle(byte, &isUsed)
             if isUsed { (offset, recent) = (offset + 1, (recent << 8 | UInt32(byte)) & 0xFF_FFFF) }
             guard let kind else { continue }
             (followsString, state) = (state == .afterString, .between)
@@ -69,7 +69,7 @@ struct SQLLexer: Sendable {
     }
 
     @inline(__always)
-    private mutating func take(_ byte: UInt8, _ isUsed: inout Bool) -> Kind? {
+    private mutating func handle(_ byte: UInt8, _ isUsed: inout Bool) -> Kind? {
         let sign = Unicode.Scalar(byte)
         var ended: Kind?
         switch state {
@@ -97,13 +97,13 @@ struct SQLLexer: Sendable {
             if hasAmbiguousBytes, !previous.isASCII { isUncertain = true }
             state = .escape
         case .string: if sign == "'" { state = .afterString } else { keep(byte) }
-        case .escape: takeEscaped(byte)
+        case .escape: handleEscaped(byte)
         case .lineComment: if sign == "\n" || sign == "\r" { state = .between }
-        case .comment: takeInComment(byte)
+        case .comment: handleInComment(byte)
         case .tag:
-            if tag.count < Limit.settingNameBytes { tag.append(byte) } else { isUncertain = true }
+            if tag.count < ProxyLimits.settingNameBytes { tag.append(byte) } else { isUncertain = true }
             if sign == "$" { (state, count, isExact) = (.dollarString, 0, true) }
-        case .dollarString: return takeInDollars(byte)
+        case .dollarString: return handleInDollars(byte)
         }
         if ended != nil { isUsed = false }
         return ended
@@ -111,7 +111,7 @@ struct SQLLexer: Sendable {
 
     private mutating func begin(with byte: UInt8) -> Kind? {
         if byte == 32 || byte &- 9 < 5 { return nil }
-        text.removeAll(keepingCapacity: text.count <= Limit.settingNameBytes)
+        text.removeAll(keepingCapacity: text.count <= ProxyLimits.settingNameBytes)
         switch Unicode.Scalar(byte) {
         case _ where Self.isOfWord(byte):
             state = .word
@@ -135,7 +135,7 @@ struct SQLLexer: Sendable {
         (state, hasEscapes, isExact) = (.string, withEscapes, !followsUnicodePrefix)
     }
 
-    private mutating func takeEscaped(_ byte: UInt8) {
+    private mutating func handleEscaped(_ byte: UInt8) {
         state = .string
         switch Unicode.Scalar(byte) {
         case "n", "r": keep(10)
@@ -147,7 +147,7 @@ struct SQLLexer: Sendable {
 
     /// Handles one byte inside a block comment, which may be nested. Here `tag` stores the previous byte,
     /// unless that byte has just opened or closed a comment.
-    private mutating func takeInComment(_ byte: UInt8) {
+    private mutating func handleInComment(_ byte: UInt8) {
         switch (Unicode.Scalar(tag.popLast() ?? 0), Unicode.Scalar(byte)) {
         case ("/", "*"): count += 1
         case ("*", "/"): count -= 1
@@ -156,7 +156,7 @@ struct SQLLexer: Sendable {
         if count == 0 { state = .between }
     }
 
-    private mutating func takeInDollars(_ byte: UInt8) -> Kind? {
+    private mutating func handleInDollars(_ byte: UInt8) -> Kind? {
         keep(byte)
         count = byte == tag[count] ? count + 1 : byte == tag[0] ? 1 : 0
         guard count == tag.count else { return nil }
@@ -166,7 +166,7 @@ struct SQLLexer: Sendable {
     }
 
     private mutating func keep(letter: UInt8) {
-        if text.count < Limit.settingNameBytes { text.append(Self.lowercased(letter)) }
+        if text.count < ProxyLimits.settingNameBytes { text.append(Self.lowercased(letter)) }
     }
 
     private mutating func keep(_ byte: UInt8) {

@@ -26,7 +26,7 @@ struct SQLStatement {
                     let text = query[start..<offset - 1]
                     if !tokens.isEmpty { all.append(SQLStatement(text: text, tokens: tokens, ends: ends)) }
                     (tokens, ends, start) = ([], [], offset)
-                } else if tokens.count < Limit.sqlTokens {
+                } else if tokens.count < ProxyLimits.sqlTokens {
                     tokens.append(SQLToken(kind: kind, text: lexer.text))
                     ends.append(offset)
                 }
@@ -41,8 +41,10 @@ struct SQLStatement {
     /// parsing it takes no lock.
     static func isSimple(_ text: [UInt8]) -> Bool {
         var (lexer, offset) = (SQLLexer(), 0)
-        let first = (text.prefix(Limit.nameBytes) + [0]).withUnsafeBytes { lexer.next(in: $0, at: &offset) }
-        if first == .symbol("\0") { return text.count < Limit.nameBytes }
+        let first = (text.prefix(ProxyLimits.nameBytes) + [0]).withUnsafeBytes {
+            lexer.next(in: $0, at: &offset)
+        }
+        if first == .symbol("\0") { return text.count < ProxyLimits.nameBytes }
         return first == .word && simpleVerbs.contains { $0.utf8.elementsEqual(lexer.text) }
     }
 

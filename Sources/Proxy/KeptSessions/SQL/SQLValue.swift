@@ -48,7 +48,7 @@ extension SQLValue {
     init(_ tokens: SQLTokens) { parts = Self.parts(of: tokens, depth: 0) }
 
     private static func parts(of tokens: SQLTokens, depth: Int) -> [Part] {
-        guard let first = tokens.first, depth < Limit.sqlDepth else { return [.unknown] }
+        guard let first = tokens.first, depth < ProxyLimits.sqlDepth else { return [.unknown] }
         if tokens.count == 1 { return [part(first)] }
         let inner = { (tokens: SQLTokens) in parts(of: tokens, depth: depth + 1) }
         let operands = tokens.parts(between: "|")
@@ -58,7 +58,7 @@ extension SQLValue {
         if let arguments = tokens.arguments(of: "format"), let pattern = arguments.first {
             let inserted = arguments.dropFirst().flatMap(inner)
             let arePlain = inserted.allSatisfy { if case .variable = $0 { true } else { false } }
-            let isKnown = arePlain && (1...Limit.sqlDepth).contains(inserted.count)
+            let isKnown = arePlain && (1...ProxyLimits.sqlDepth).contains(inserted.count)
             return inner(pattern).flatMap { formatted($0, inserting: isKnown ? inserted : [.unknown]) }
         }
         if tokens.arguments(of: "quote_ident") != nil { return [.identifier] }

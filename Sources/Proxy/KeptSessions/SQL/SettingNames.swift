@@ -1,20 +1,20 @@
 /// The ways in which SQL may have left state in a session that no query can discover. The proxy could not
 /// restore such state on another server.
-struct Hazards: OptionSet, Sendable {
+struct SessionStateHazards: OptionSet, Sendable {
     let rawValue: UInt8
 
     /// A setting whose name is computed at run time may have received a value that outlasts the transaction.
-    static let computedName = Hazards(rawValue: 1)
+    static let computedName = SessionStateHazards(rawValue: 1)
     /// SQL has run whose text the proxy does not know or could not analyse.
-    static let unreadSQL = Hazards(rawValue: 2)
+    static let unreadSQL = SessionStateHazards(rawValue: 2)
     /// The session may have state that is not a setting, such as the seed of `random`.
-    static let hiddenState = Hazards(rawValue: 4)
+    static let hiddenState = SessionStateHazards(rawValue: 4)
     /// The SQL may have used a table whose name is computed at run time. This matters only if some table or
     /// view in the database has a hazard.
-    static let anyRelation = Hazards(rawValue: 8)
+    static let anyRelation = SessionStateHazards(rawValue: 8)
     /// The client has called a user-defined function by its OID. This matters only if some object in the
     /// database has a hazard.
-    static let anyFunction = Hazards(rawValue: 16)
+    static let anyFunction = SessionStateHazards(rawValue: 16)
 
     var obstacle: SessionObstacle? {
         if !isDisjoint(with: [.computedName, .unreadSQL]) { return .computedSetting }
@@ -33,9 +33,9 @@ struct SettingCall: Hashable, Sendable {
 /// itself, because Postgres has no view that lists them. A superfluous name does no harm.
 struct SettingNames: Equatable, Sendable {
     var names: Set<[UInt8]> = []
-    /// Whether a name that may have a lasting value was dropped because `Limit.settingNames` was reached.
+    /// Whether a name that may have a lasting value was dropped because `ProxyLimits.settingNames` was reached.
     var isIncomplete = false
-    var hazards: Hazards = []
+    var hazards: SessionStateHazards = []
 
     /// Records the setting `name` if it is a custom setting, or a hazard if the name is unusable and its
     /// value may last.
@@ -47,13 +47,13 @@ struct SettingNames: Equatable, Sendable {
         let hasGap = name.contains(SQLToken.gap)
         if name.elementsEqual("seed".utf8) { hazards.insert(.hiddenState) }
         guard parts.count > 1 || hasGap, !names.contains(name) else { return }
-        guard !hasGap, name.count < Limit.settingNameBytes,
+        guard !hasGap, name.count < ProxyLimits.settingNameBytes,
             parts.allSatisfy({ $0.first.map { $0 > UInt8(ascii: "9") } == true }),
             parts.joined().allSatisfy({ SQLLexer.isOfWord($0) || $0 == UInt8(ascii: "$") })
         else { return hazards.formUnion(mayLast ? .computedName : []) }
         // Names that are only read or set locally may fill only half of the limit, which leaves room for the
         // names with lasting values.
-        if names.count < Limit.settingNames / (mayLast ? 1 : 2) {
+        if names.count < ProxyLimits.settingNames / (mayLast ? 1 : 2) {
             names.insert(name)
         } else if mayLast {
             isIncomplete = true

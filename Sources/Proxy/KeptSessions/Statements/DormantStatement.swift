@@ -9,14 +9,15 @@ struct DormantStatement: Equatable, Sendable {
     /// without the proxy noticing, for example from a function, it terminates the session.
     static let standIn = [UInt8](
         "select pg_catalog.pg_terminate_backend(pg_catalog.pg_backend_pid()) "
-            + "as \"\(Dialogue.statementName)\", pg_catalog.pg_sleep(1) /* stands in until the first use */")
+            + "as \"\(InternalQuery.statementName)\", pg_catalog.pg_sleep(1) /* stands in until the first use */"
+    )
 
     var name: [UInt8]
     /// The statement's SQL text, or nil if the statement cannot be restored exactly.
     var text: [UInt8]?
     /// The parameter types as a Parse message encodes them: a 16-bit count followed by the type OIDs.
     var types: [UInt8]
-    var shape = StatementShape()
+    var shape = StatementTypeHashes()
     /// The values that the parameters in `settings` must have so that the text is parsed as it originally
     /// was. The array is empty if the text does not depend on those parameters.
     var dialect: [[UInt8]] = []
@@ -25,11 +26,13 @@ struct DormantStatement: Equatable, Sendable {
     /// placeholder.
     var isSimple = false
 
-    static let settings = Dialect.names + ["client_encoding"]
+    static let settings = ParseSettings.names + ["client_encoding"]
 
     var key: StatementKey { StatementKey(name) }
 
-    func parse(_ text: [UInt8], as name: [UInt8]) -> Frame { Frame("P", name + [0] + text + [0] + types) }
+    func parse(_ text: [UInt8], as name: [UInt8]) -> ProtocolMessage {
+        ProtocolMessage("P", name + [0] + text + [0] + types)
+    }
 }
 
 extension DormantStatement {
@@ -37,7 +40,10 @@ extension DormantStatement {
     ///
     /// - Parameter isFromSQL: Whether the statement was created by SQL's `PREPARE`. The given text is then
     ///   the whole query string that contained the `PREPARE`.
-    init(_ name: [UInt8], text given: [UInt8], types: [UInt8], isFromSQL: Bool, in transcript: Transcript) {
+    init(
+        _ name: [UInt8], text given: [UInt8], types: [UInt8], isFromSQL: Bool,
+        in transcript: SessionProtocolState
+    ) {
         self.init(name: name, text: given, types: types)
         let (prepared, record) = (transcript.prepared, transcript.prepared.records[key])
         if given == Self.standIn, let known = prepared.dormant[key] {
@@ -79,7 +85,7 @@ enum StatementUse: Equatable {
     case statement(StatementKey, prefix: [UInt8] = [])
 }
 
-extension Transcript {
+extension SessionProtocolState {
     /// Returns which unrestored prepared statement, if any, the client message at the start of `bytes` uses.
     func use(by bytes: Bytes) -> StatementUse {
         guard !prepared.dormant.isEmpty, flow.client.isBetweenMessages, !isBatchFailed,
@@ -87,7 +93,7 @@ extension Transcript {
         else { return .nothing }
         guard bytes.count >= 5 else { return .moreBytes }
         let length = max(5, 1 + Int(Int32(bitPattern: UInt32(bigEndianBytes: bytes[1..<5]))))
-        let needed = min(length, type == "B" ? Limit.nameBytes : Limit.statementBytes)
+        let needed = min(length, type == "B" ? ProxyLimits.nameBytes : ProxyLimits.statementBytes)
         guard bytes.count >= needed else { return .moreBytes }
         let body = bytes[5..<needed]
         let behindName = body.drop { $0 != 0 }.dropFirst()

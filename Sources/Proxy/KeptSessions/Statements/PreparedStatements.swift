@@ -32,12 +32,12 @@ struct Fingerprint {
 
 /// Hashes of the parameter types and result columns that the server has described to the client for a
 /// prepared statement. A hash is 0 if the client has received no such description.
-struct StatementShape: Equatable, Sendable {
+struct StatementTypeHashes: Equatable, Sendable {
     var parameters: UInt32 = 0
     var columns: UInt32 = 0
 
     /// Updates the matching hash from a ParameterDescription, RowDescription or NoData message.
-    mutating func take(_ type: Unicode.Scalar, _ body: Bytes) {
+    mutating func handle(_ type: Unicode.Scalar, _ body: Bytes) {
         var (hash, behindName) = (Fingerprint(), 18)
         for (index, byte) in body.enumerated() {
             guard type == "T", index >= 2 else {
@@ -55,7 +55,7 @@ struct StatementShape: Equatable, Sendable {
 
 /// The values of the settings that affect how Postgres parses the constants in a statement. Postgres reports
 /// each of these settings to the client in ParameterStatus messages.
-struct Dialect: Equatable, Sendable {
+struct ParseSettings: Equatable, Sendable {
     static let names = ["TimeZone", "DateStyle", "IntervalStyle", "standard_conforming_strings"]
 
     /// The settings' values in the order of `names`, separated by zero bytes.
@@ -70,7 +70,7 @@ struct PreparedStatements: Sendable {
     struct Record: Equatable, Sendable {
         static let uncertain = UInt16.max
 
-        var shape = StatementShape()
+        var shape = StatementTypeHashes()
         /// The index in `dialects` of the settings under which the statement was parsed, or `uncertain` if
         /// those settings are not known.
         var dialect: UInt16
@@ -79,8 +79,8 @@ struct PreparedStatements: Sendable {
     }
 
     var records: [StatementKey: Record] = [:]
-    var dialects: [Dialect] = []
-    /// Whether the session has prepared more statements than `Limit.statements`, so that some are not
+    var dialects: [ParseSettings] = []
+    /// Whether the session has prepared more statements than `ProxyLimits.statements`, so that some are not
     /// recorded.
     var isIncomplete = false
     /// The statements that have not been restored since the session moved to another server. The server has
@@ -89,7 +89,7 @@ struct PreparedStatements: Sendable {
 
     /// The sequence number of the oldest batch that the server has not answered yet.
     private var answered: UInt32 = 1
-    private var dialect = Dialect(values: [])
+    private var dialect = ParseSettings(values: [])
     private var dialectIndex: UInt16?
     private var lastBind = (portal: StatementKey.unnamed, statement: StatementKey.unnamed)
     /// The client's requests whose description (of parameters or rows) has not arrived yet, oldest first.
@@ -109,7 +109,7 @@ struct PreparedStatements: Sendable {
     /// start of the message.
     ///
     /// - Parameter ahead: The number of unanswered batches that precede the message.
-    mutating func take(client type: Unicode.Scalar, _ body: Bytes, ahead: Int) {
+    mutating func handle(client type: Unicode.Scalar, _ body: Bytes, ahead: Int) {
         let isOfStatement = body.first == UInt8(ascii: "S")
         switch type {
         case "P":
@@ -128,7 +128,7 @@ struct PreparedStatements: Sendable {
     /// Records the `PREPARE`, `EXECUTE` and `DEALLOCATE` statements that `scanner` found in a Query or Parse
     /// message. Those statements may still fail, so an entry stays in `dormant` until the proxy sees that the
     /// server no longer has its placeholder.
-    mutating func take(_ scanner: StatementScanner, isQuery: Bool, ahead: Int, isAborted: Bool) {
+    mutating func handle(_ scanner: StatementScanner, isQuery: Bool, ahead: Int, isAborted: Bool) {
         for change in scanner.changes {
             switch change {
             case .prepare(let key): prepared(key, ahead: ahead)
@@ -142,9 +142,11 @@ struct PreparedStatements: Sendable {
     mutating func forgetUnnamed() { if !dormant.isEmpty { dormant[.unnamed] = nil } }
 
     private mutating func prepared(_ key: StatementKey, ahead: Int) {
-        guard records.count < Limit.statements || records[key] != nil else { return isIncomplete = true }
+        guard records.count < ProxyLimits.statements || records[key] != nil else {
+            return isIncomplete = true
+        }
         if dialectIndex == nil {
-            if !dialects.contains(dialect), dialects.count < Limit.dialects { dialects.append(dialect) }
+            if !dialects.contains(dialect), dialects.count < ProxyLimits.dialects { dialects.append(dialect) }
             dialectIndex = dialects.firstIndex(of: dialect).map { UInt16($0) } ?? Record.uncertain
         }
         records[key] = Record(dialect: dialectIndex ?? Record.uncertain, batch: batch(ahead))
@@ -161,17 +163,17 @@ struct PreparedStatements: Sendable {
 
     var awaitsDescription: Bool { describes.first?.batch == answered }
 
-    mutating func take(description type: Unicode.Scalar, _ body: Bytes) {
+    mutating func handle(description type: Unicode.Scalar, _ body: Bytes) {
         guard let asked = type == "t" ? describes.first : describes.popFirst(), let key = asked.statement
         else {
             return
         }
-        records[key]?.shape.take(type, body)
+        records[key]?.shape.handle(type, body)
     }
 
     /// Handles the command tag of a CommandComplete message. After `DISCARD ALL` or `DEALLOCATE ALL`, the
     /// named statements that were prepared earlier are forgotten.
-    mutating func take(tag: Bytes) {
+    mutating func handle(tag: Bytes) {
         guard ["DISCARD ALL\0", "DEALLOCATE ALL\0"].contains(where: { tag.elementsEqual($0.utf8) }) else {
             return
         }
@@ -189,7 +191,7 @@ struct PreparedStatements: Sendable {
     /// - Parameter isChange: Whether a setting has changed, rather than being reported for the first time.
     ///   Postgres reports a change only at the end of the batch, so the statements in unanswered batches may
     ///   have been parsed under either value, and are marked as uncertain.
-    mutating func follow(_ new: Dialect, isChange: Bool) {
+    mutating func follow(_ new: ParseSettings, isChange: Bool) {
         (dialect, dialectIndex) = (new, nil)
         guard isChange else { return }
         for (key, record) in records where isUnanswered(record.batch) {

@@ -14,20 +14,20 @@ struct StatementRestoration {
         /// that the client has prepared under the same name.
         case done
         /// The restoration failed, and the client must receive this error as the result of its own messages.
-        case failed(Frame)
+        case failed(ProtocolMessage)
     }
 
     /// The round trip that is in progress. `check` finds out whether the stand-in still exists, `trial`
     /// parses the text under another name, `refusal` provokes an error because the result columns have
     /// changed, and `last` replaces the stand-in and cleans up.
-    private enum Round { case check, trial, refusal, last }
+    private enum RestorationStep { case check, trial, refusal, last }
 
     /// The name of the proxy's own statement and portal. Both are named, so that the client's unnamed
     /// statement and portal are preserved.
-    private static let own = [UInt8](Dialogue.statementName)
+    private static let own = [UInt8](InternalQuery.statementName)
     /// The error that Postgres sends when a prepared statement's result type has changed. Drivers recognize
     /// it by its routine name, and then prepare the statement again.
-    private static let changedResult = Frame(
+    private static let changedResult = ProtocolMessage(
         "E",
         [UInt8](
             "SERROR\0VERROR\0C0A000\0Mcached plan must not change result type\0RRevalidateCachedQuery\0\0"))
@@ -40,13 +40,13 @@ struct StatementRestoration {
     /// The statements that undo the settings that were temporarily applied from the start of the client's
     /// query string.
     private var epilogue: [String] = []
-    private var round = Round.check
+    private var round = RestorationStep.check
     private var request: [UInt8] = []
     /// The number of CloseComplete messages that are still expected. The last one ends the current round
     /// trip.
     private var closes = 0
     private var isStandIn: Bool
-    private var found = StatementShape()
+    private var found = StatementTypeHashes()
     private var settings: [[UInt8]?] = []
 
     /// Prepares the first round trip of the restoration.
@@ -54,7 +54,7 @@ struct StatementRestoration {
     /// - Parameter prefix: The SQL that precedes the statement's use in the client's query string (see
     ///   `StatementUse`). Any settings that it makes are applied temporarily, because parsing the statement
     ///   may depend on them.
-    init(_ statement: DormantStatement, after prefix: [UInt8], in transcript: Transcript)
+    init(_ statement: DormantStatement, after prefix: [UInt8], in transcript: SessionProtocolState)
         throws(SessionObstacle)
     {
         (self.statement, ownsBatch) = (statement, !transcript.flow.isBatchOpen)
@@ -63,7 +63,7 @@ struct StatementRestoration {
             let earlier = SQLStatement.all(
                 in: prefix, escapesEverywhere: transcript.scanner.lexer.escapesEverywhere)
             let (isIdle, mark) = (
-                transcript.flow.status == UInt8(ascii: "I"), "savepoint \"\(Dialogue.statementName)\""
+                transcript.flow.status == UInt8(ascii: "I"), "savepoint \"\(InternalQuery.statementName)\""
             )
             guard ownsBatch, isIdle || !earlier.contains(where: \.precedesSnapshot) else { throw .statement }
             epilogue = isIdle ? ["rollback"] : ["rollback to \(mark)", "release \(mark)"]
@@ -81,7 +81,7 @@ struct StatementRestoration {
 
     /// Handles one message from the server. Returns nil while the answer to the current round trip is
     /// incomplete.
-    mutating func take(_ frame: Frame) throws(SessionObstacle) -> Outcome? {
+    mutating func handle(_ frame: ProtocolMessage) throws(SessionObstacle) -> Outcome? {
         switch frame.type {
         case "E":
             // In two cases the error cannot be passed on, so the session is terminated. If earlier statements
@@ -92,7 +92,7 @@ struct StatementRestoration {
         case "D" where round == .check: settings = frame.values()
         case "T" where round == .check: isStandIn = frame.body.dropFirst(2).starts(with: Self.own + [0])
         case "t" where round == .trial, "T" where round == .trial, "n" where round == .trial:
-            frame.body.withUnsafeBytes { found.take(frame.type, $0) }
+            frame.body.withUnsafeBytes { found.handle(frame.type, $0) }
         case "3":
             closes -= 1
             if closes == 0, round != .last || !ownsBatch { return try nextRound() }
@@ -148,25 +148,25 @@ struct StatementRestoration {
 
     private mutating func run(_ text: [UInt8], _ parameters: [[UInt8]] = []) {
         closeOwn()
-        request += Frame.parse(text, as: Self.own, textParameters: parameters.count).bytes
-        request += Frame.execution(of: Self.own, in: Self.own, parameters)
+        request += ProtocolMessage.parse(text, as: Self.own, textParameters: parameters.count).bytes
+        request += ProtocolMessage.execution(of: Self.own, in: Self.own, parameters)
         close("P", Self.own)
     }
 
     private mutating func describe(_ name: [UInt8]) {
-        request += Frame("D", [UInt8(ascii: "S")] + name + [0]).bytes
+        request += ProtocolMessage("D", [UInt8(ascii: "S")] + name + [0]).bytes
     }
     private mutating func closeOwn() { close("S", Self.own) }
 
     private mutating func close(_ kind: Unicode.Scalar, _ name: [UInt8]) {
-        request += Frame("C", [UInt8(ascii: kind)] + name + [0]).bytes
+        request += ProtocolMessage("C", [UInt8(ascii: kind)] + name + [0]).bytes
         closes += 1
     }
 
-    private mutating func finish(_ next: Round) -> [UInt8] {
+    private mutating func finish(_ next: RestorationStep) -> [UInt8] {
         round = next
         for text in epilogue where next == .last { run([UInt8](text)) }
         closeOwn()
-        return exchange(&request, with: []) + Frame(next == .last && ownsBatch ? "S" : "H").bytes
+        return exchange(&request, with: []) + ProtocolMessage(next == .last && ownsBatch ? "S" : "H").bytes
     }
 }

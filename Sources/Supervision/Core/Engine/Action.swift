@@ -8,7 +8,7 @@ enum Action: Sendable {
     /// Does nothing for now. The text describes what the node is waiting for, and is nil if the node is idle.
     case wait(String?)
     /// Starts an operation on the local Postgres.
-    case order(PostgresOrder)
+    case order(PostgresOperation)
     case cancelOrder(String)
     case kill(String)
     /// Tells the guard (`matriarch-guard`, the fencing process) that Postgres may run as the primary until
@@ -20,7 +20,7 @@ enum Action: Sendable {
     /// continue only after its member has won a new term.
     case campaign
     /// Saves a new record of the data directory's state in the agent's state file.
-    indirect case write(DataRecord)
+    indirect case write(LocalDataRecord)
     /// Proposes a new version of the cluster document to Raft. The text is logged as an event unless it is
     /// empty.
     case propose(ClusterDocument, String)
@@ -35,7 +35,7 @@ enum Action: Sendable {
     case release(to: MemberID?, String)
     /// Fetches the WAL that this leader lacks from the given standby, up to the given position. That standby
     /// has stopped receiving WAL for the failover.
-    case pull(MemberID, Position)
+    case pull(MemberID, WALPosition)
     /// Steps down as Raft leader without an early release of the lease. The other members must wait for the
     /// lease to expire before they elect a new leader.
     case abdicate(String)
@@ -102,19 +102,19 @@ extension Node {
         // A data directory whose clone or rewind was interrupted stays marked as unusable. Any other data
         // directory must be validated again.
         let isTorn = store.data.state == .cloning || store.data.state == .rewinding
-        let origin = Belonging(cluster: clusterID ?? "", peers: peers.links)
+        let origin = FormerMembership(cluster: clusterID ?? "", peers: peers.links)
         end(with: .startOver(keeping: isTorn ? .cloning : .none, from: origin))
     }
 
     private mutating func abdicate(_ text: String) {
         record(.abdicated, .alarm, text)
-        drive(.stepDown)
+        stepRaft(.stepDown)
     }
 
     mutating func propose(_ document: ClusterDocument, _ text: String) -> Bool {
         guard raft.canPropose else { return false }
         if !text.isEmpty { record(.document, .info, text) }
-        drive(.propose(document))
+        stepRaft(.propose(document))
         return true
     }
 
@@ -124,16 +124,16 @@ extension Node {
             "the leader of term \(raft.term) stepped down while "
                 + "matriarch-guard still allowed writes for term \(fence.armedEpoch ?? 0)")
         invariant(
-            !fence.isAlive || fence.isDoomed || postgres.state != .primary,
+            !fence.isPostgresAlive || fence.isKillPending || postgres.state != .primary,
             "the leader of term \(raft.term) stepped down while Postgres could still write")
         if let target { failover.transferred(to: target, at: now) }
         if let target, isDispensable(for: target) { failover.releasedAsDispensable(raft.term, at: now) }
         record(.released, .notice, text)
-        if fence.isDoomed, let killed = fence.killingSince {
+        if fence.isKillPending, let killed = fence.killingSince {
             switchover.stopBegan(at: killed - switchoverStopTimeout)
         }
-        switchover.releasing(raft.term, walEnd: postgres.report?.settled, at: now)
-        drive(.release(to: target))
+        switchover.releasing(raft.term, walEnd: postgres.report?.finalWALPosition, at: now)
+        stepRaft(.release(to: target))
         switchover.released()
     }
 }

@@ -41,5 +41,7 @@ extension Node {
 
     /// Returns whether an operation of this kind may start now: either the last attempt did not fail, or the
     /// retry delay after the failure has passed.
-    func mayTry(_ kind: OrderKind) -> Bool { jobs.failure(of: kind).map { now >= $0.retryAt } ?? true }
+    func mayTry(_ kind: PostgresOperationKind) -> Bool {
+        jobs.failure(of: kind).map { now >= $0.retryAt } ?? true
+    }
 }

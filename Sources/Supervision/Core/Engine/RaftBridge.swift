@@ -8,7 +8,7 @@ extension Node {
     /// (`beacon`), the leader's list of all members' status reports (`roster`), or this member's own status
     /// (`report`). An answer goes back on the connection that `member` opened, if there is one.
     mutating func dispatch(_ message: Message<ClusterDocument>, to member: MemberID) -> NodeEffect {
-        var envelope = Envelope(cluster: clusterID, body: .consensus(message))
+        var envelope = PeerMessage(cluster: clusterID, body: .consensus(message))
         envelope.alarmVersion = alarms.openVersion
         switch message {
         case .append:
@@ -57,7 +57,7 @@ extension Node {
         }
         if let document, document.instance(of: me) == instance, !hasMoved || relocation.binding != nil {
             addresses += document.leftBehind.map(\.peerAddress)
-        } else if hasMoved, raft.isForsaken, forced == nil {
+        } else if hasMoved, raft.hasLeaderTimedOut, forced == nil {
             // Members may have swapped addresses, so no particular member is expected at any of these
             // addresses.
             addresses = (addresses + claimants.map(\.peerAddress) + settings.seeds + joining.hintedPeers).map
@@ -71,8 +71,8 @@ extension Node {
         if peers.link(to: addresses) { emit(.connect(peers.links)) }
     }
 
-    mutating func send(_ body: Envelope.Body, to destination: Destination) {
-        emit(.send(Envelope(cluster: clusterID, body: body), to: destination))
+    mutating func send(_ body: PeerMessage.Body, to destination: MessageDestination) {
+        emit(.send(PeerMessage(cluster: clusterID, body: body), to: destination))
     }
 }
 

@@ -51,7 +51,7 @@ extension Rule {
 
 /// The name of the rule that was chosen last, and what that rule is waiting for. Both are shown in the
 /// agent's log, and by `matriarch status` and `matriarch explain`.
-public struct Decision: Hashable, Sendable {
+public struct RuleDecision: Hashable, Sendable {
     public var rule: String
     public var reason: String?
 }

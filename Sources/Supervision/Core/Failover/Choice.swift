@@ -8,19 +8,21 @@ import Consensus
 extension Node {
     /// What the Raft leader should do next in a failover: wait for the given reason, have a member promoted,
     /// or fetch WAL.
-    enum Choice: Hashable {
+    enum PromotionDecision: Hashable {
         case wait(String)
         case promote(MemberID)
         /// This member can be promoted, but must first fetch the WAL that it lacks from another member, up to
         /// the given position.
-        case pull(from: MemberID, Position)
+        case pull(from: MemberID, WALPosition)
     }
 
     /// Returns the members that have stopped replication and reported the end of their WAL, each with that
     /// position. A member is left out if its data is not valid, or if its WAL is not part of the cluster's
     /// current timeline history.
-    func frozenPositions(_ document: ClusterDocument, _ promotion: Promotion) -> [(MemberID, Position)] {
-        promotion.answers.compactMap { line -> (MemberID, Position)? in
+    func frozenPositions(_ document: ClusterDocument, _ promotion: PromotionProgress) -> [(
+        MemberID, WALPosition
+    )] {
+        promotion.answers.compactMap { line -> (MemberID, WALPosition)? in
             guard case .frozen(let position) = line.answer.verdict, line.answer.dataState == .valid else {
                 return nil
             }
@@ -31,9 +33,9 @@ extension Node {
     /// Returns the next step of the failover. The normal safety rules decide first. If they block the
     /// promotion, and an operator has consented to a loss of data with a forced failover or a forced quorum,
     /// the choice is made again with that override (protocol: Overrides).
-    func chooseFreshest() -> Choice {
+    func chooseFreshest() -> PromotionDecision {
         let choice = choose(with: nil)
-        guard holdsBack(choice), let override = document?.pendingOverride else { return choice }
+        guard blocksFailover(choice), let override = document?.pendingOverride else { return choice }
         // A fetch of WAL continues despite the override, unless the operator has consented to losing this WAL
         // too. Consent to a different loss does not cover WAL that is still being fetched.
         if case .pull = choice, leadership?.promotion.isPullGivenUp != true { return choice }
@@ -42,7 +44,7 @@ extension Node {
 
     /// Whether `choice` could block the failover indefinitely. That is the case if the choice is to wait, or
     /// to fetch WAL after a fetch has already had to be repeated.
-    func holdsBack(_ choice: Choice) -> Bool {
+    func blocksFailover(_ choice: PromotionDecision) -> Bool {
         switch choice {
         case .wait: true
         case .pull: leadership?.promotion.hasRepeatedPull == true
@@ -57,7 +59,7 @@ extension Node {
     /// `maximum_lag_on_failover` of the last known WAL position.
     ///
     /// - Parameter override: an operator's consent to lose data, which skips both checks; nil for none.
-    func choose(with override: Override?) -> Choice {
+    func choose(with override: OperatorOverride?) -> PromotionDecision {
         guard let document, let promotion = leadership?.promotion else {
             return .wait("the cluster has not been bootstrapped yet")
         }
@@ -88,11 +90,12 @@ extension Node {
         // freshest member's WAL, however many attempts that takes.
         let canCatchUp =
             lag != nil && lagsTooMuch(best, best.position, document, promotion) == nil
-            && !document.isUnopenedTip(best.position, of: best.member)
+            && !document.isOnUnconfirmedTimeline(best.position, of: best.member)
         let fuller =
             canCatchUp
-            ? best : fullest(positions, beyond: eligible.position, document, promotion, isBound: isBound)
-        if let fuller, document.isUnopenedTip(fuller.position, of: fuller.member) {
+            ? best
+            : bestWALSource(positions, beyond: eligible.position, document, promotion, isBound: isBound)
+        if let fuller, document.isOnUnconfirmedTimeline(fuller.position, of: fuller.member) {
             // Only the member whose unfinished promotion created a timeline may continue from that timeline.
             if isBound {
                 return .wait(
@@ -121,9 +124,9 @@ extension Node {
     /// Returns the member of `frozen` that has the most WAL, or nil if the list is empty. `isPreferred`
     /// decides between members at the same position.
     private func freshest(
-        _ frozen: [(MemberID, Position)], _ document: ClusterDocument
-    ) -> (member: MemberID, position: Position)? {
-        var best: (member: MemberID, position: Position)?
+        _ frozen: [(MemberID, WALPosition)], _ document: ClusterDocument
+    ) -> (member: MemberID, position: WALPosition)? {
+        var best: (member: MemberID, position: WALPosition)?
         for (member, position) in frozen {
             let isBetter = best.map { known in
                 known.position == position
@@ -138,14 +141,14 @@ extension Node {
     /// Returns the member to promote among the eligible members in `able`, or nil if the list is empty.
     ///
     /// That is normally the member with the most WAL. If that member is not ready or has much WAL to replay,
-    /// a member with a higher `Merit` is chosen instead, provided that it has to fetch no more than
+    /// a member with a higher `CandidateRank` is chosen instead, provided that it has to fetch no more than
     /// `maximum_lag_on_failover`. If the member with the most WAL might misread the data and so corrupt
     /// indexes, that limit does not apply.
     private func successor(
-        among able: [(MemberID, Position)], _ document: ClusterDocument, _ promotion: Promotion
-    ) -> (member: MemberID, position: Position)? {
+        among able: [(MemberID, WALPosition)], _ document: ClusterDocument, _ promotion: PromotionProgress
+    ) -> (member: MemberID, position: WALPosition)? {
         guard let first = freshest(able, document), !isPaused,
-            !document.isUnopenedTip(first.position, of: first.member)
+            !document.isOnUnconfirmedTimeline(first.position, of: first.member)
         else { return freshest(able, document) }
         let canFetch = isPulling || !promotion.pulled.contains(first.member)
         let mostLack = mayMisreadData(first.member) ? .max : document.maximumLagOnFailover
@@ -164,7 +167,9 @@ extension Node {
             return target
         }
         guard merit(of: first.member) < .best else { return first }
-        let better = near.filter { merit(of: $0.0) > merit(of: first.member) && !wasAskedInVain($0.0) }
+        let better = near.filter {
+            merit(of: $0.0) > merit(of: first.member) && !wasRecentlyOfferedLeadership($0.0)
+        }
         let highest = better.map { merit(of: $0.0) }.max()
         return freshest(better.filter { merit(of: $0.0) == highest }, document) ?? first
     }
@@ -172,12 +177,12 @@ extension Node {
     /// Whether this node handed the Raft leadership to `member` within the last ten lease durations. Callers
     /// take that to mean that `member` failed to take over, and do not try it again merely because it is
     /// preferred.
-    func wasAskedInVain(_ member: MemberID) -> Bool {
+    func wasRecentlyOfferedLeadership(_ member: MemberID) -> Bool {
         failover.wasTransferred(to: member, within: raft.timings.lease * 10, at: now)
     }
 
     /// Returns the message for operators when none of the members that have answered can be promoted.
-    private func nobodyMayLead(_ frozen: [MemberID], _ promotion: Promotion) -> String {
+    private func nobodyMayLead(_ frozen: [MemberID], _ promotion: PromotionProgress) -> String {
         let barred = frozen.compactMap { member in
             promotion.answer(of: member)?.unpromotable.map { "\(member): \($0)" }
         }
@@ -194,7 +199,9 @@ extension Node {
     private func isPreferred(_ member: MemberID, to other: MemberID) -> Bool {
         guard let document, !isPaused else { return member == me }
         func priority(_ member: MemberID) -> Int {
-            guard !wasAskedInVain(member), let record = document.member(member) else { return 0 }
+            guard !wasRecentlyOfferedLeadership(member), let record = document.member(member) else {
+                return 0
+            }
             return record.isLeaving ? 0 : record.priority
         }
         let (mine, theirs) = (priority(member), priority(other))
@@ -204,7 +211,7 @@ extension Node {
     /// The member that should take over the failover because this Raft leader can't determine where its own
     /// WAL ends. It is the eligible member with the most WAL. The value is nil unless a majority of the
     /// voters has stopped replication and the freeze timeout has passed.
-    var standIn: MemberID? {
+    var replacementLeader: MemberID? {
         guard needsFreeze, !isPaused, raft.canPropose, isFenced, let document,
             let promotion = leadership?.promotion,
             !promotion.isKnown(me), now - promotion.startedAt > raft.timings.freezeTimeout,
@@ -218,7 +225,8 @@ extension Node {
     /// must not be excluded by its tags or by the override, and must have reported no obstacle to its
     /// promotion.
     private func isEligible(
-        _ member: MemberID, _ document: ClusterDocument, _ promotion: Promotion, _ override: Override? = nil
+        _ member: MemberID, _ document: ClusterDocument, _ promotion: PromotionProgress,
+        _ override: OperatorOverride? = nil
     ) -> Bool {
         guard let record = document.member(member), document.voters.contains(member),
             record.region == document.primaryRegion
@@ -234,7 +242,7 @@ extension Node {
     }
 
     /// Returns a list, for a message, of the voters that have not given a final answer to the freeze request.
-    private func missing(_ document: ClusterDocument, _ promotion: Promotion) -> String {
+    private func missing(_ document: ClusterDocument, _ promotion: PromotionProgress) -> String {
         document.voters.all.filter { !promotion.isFinal($0) }.map { member in
             switch promotion.answer(of: member)?.verdict {
             case .pending(let why), .refused(let why): "\(member) (\(why))"
@@ -249,8 +257,8 @@ extension Node {
     ///
     /// - Parameter since: the time at which a majority of the voters had stopped replication.
     private func mustWait(
-        for best: Position, _ document: ClusterDocument, _ promotion: Promotion, _ since: Instant,
-        _ override: Override?
+        for best: WALPosition, _ document: ClusterDocument, _ promotion: PromotionProgress, _ since: Instant,
+        _ override: OperatorOverride?
     ) -> String? {
         let dataMembers = document.members.filter { $0.kind == .data }.map(\.id)
         if dataMembers.allSatisfy(promotion.isKnown) { return nil }
@@ -290,8 +298,8 @@ extension Node {
     /// nil if its lag is acceptable. The lag is measured against the furthest known WAL position, and may not
     /// exceed `maximum_lag_on_failover`.
     private func lagsTooMuch(
-        _ choice: (member: MemberID, position: Position), _ best: Position, _ document: ClusterDocument,
-        _ promotion: Promotion
+        _ choice: (member: MemberID, position: WALPosition), _ best: WALPosition, _ document: ClusterDocument,
+        _ promotion: PromotionProgress
     ) -> String? {
         if let lack = missingExternalWAL(beyond: choice.position.lsn, document) { return lack }
         let lag = choice.position.lsn.behind(furthestKnown(best, document, promotion).lsn)
@@ -300,25 +308,27 @@ extension Node {
             + "maximum_lag_on_failover (\(document.maximumLagOnFailover.byteSize)), so it is not "
             + "promoted. Bring back a member "
             + "that has the missing WAL; "
-            + Override.wayOut
+            + OperatorOverride.forceFailoverHint
     }
 
     /// Returns the furthest WAL position that the cluster's history is known to have reached, on any member.
     /// The result is never before `best`, the furthest position that is available now.
-    func furthestKnown(_ best: Position, _ document: ClusterDocument, _ promotion: Promotion) -> Position {
+    func furthestKnown(_ best: WALPosition, _ document: ClusterDocument, _ promotion: PromotionProgress)
+        -> WALPosition
+    {
         var known = best
         // The positions that members remember of the last primary count even if that primary has answered
         // itself. It reports no position if its data is not valid, and it reports too little WAL if its data
         // directory was restored to an older state.
         for line in promotion.answers {
-            guard let position = line.answer.lastPrimary, document.standing(of: position) == .current
+            guard let position = line.answer.lastPrimary, document.historyRelation(of: position) == .current
             else { continue }
             if document.isFresher(position, than: known) { known = position }
         }
         // The member that was promoted to the current timeline had at least the WAL up to the timeline's
         // switch LSN, whether or not it ever reported that position.
         if let lineage = document.currentLineage, let start = lineage.switchLSN {
-            let opened = Position(timeline: lineage.timeline, lsn: start)
+            let opened = WALPosition(timeline: lineage.timeline, lsn: start)
             if document.isFresher(opened, than: known) { known = opened }
         }
         if let begun = document.furthestReservation, document.isFresher(begun, than: known) { known = begun }
@@ -327,7 +337,8 @@ extension Node {
     }
 }
 
-extension Override {
+extension OperatorOverride {
     /// The hint that ends a message when a promotion is blocked because it could lose acknowledged writes.
-    static let wayOut = "`matriarch failover --force` promotes anyway, and first shows what would be lost"
+    static let forceFailoverHint =
+        "`matriarch failover --force` promotes anyway, and first shows what would be lost"
 }

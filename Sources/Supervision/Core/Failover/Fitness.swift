@@ -2,23 +2,23 @@ import Consensus
 
 /// A rank for how well and how soon a member would serve as primary. A failover prefers a member of higher
 /// merit to a member with more WAL, if the missing WAL can be fetched.
-struct Merit: Comparable {
+struct CandidateRank: Comparable {
     /// The result of the member's readiness checks. It is compared first.
-    let grade: Readiness.Grade
+    let grade: ReadinessState.ReadinessGrade
     /// A measure of how long the member needs to replay its WAL: 0 if it could accept writes soon, and higher
     /// for longer times. See `Node.replayRank`.
     let replayRank: Int
 
-    static let best = Merit(grade: .ready, replayRank: 0)
+    static let best = CandidateRank(grade: .ready, replayRank: 0)
 
-    static func < (left: Merit, right: Merit) -> Bool {
+    static func < (left: CandidateRank, right: CandidateRank) -> Bool {
         left.grade == right.grade ? left.replayRank > right.replayRank : left.grade < right.grade
     }
 }
 
 extension DataState {
     /// The reason why a member whose data is in this state may not be the Raft leader.
-    var unfitness: Reason { Reason(.temporary, "it \(condition)") }
+    var unfitness: CodedReason { CodedReason(.temporary, "it \(condition)") }
 }
 
 /// Decides whether this member may be the Raft leader or be promoted, and how soon it stands for election.
@@ -30,7 +30,7 @@ extension Node {
     /// Like the voters, the primary region is read from the newest accepted cluster document, which may not
     /// be committed. Otherwise no member might be able to lead when a change of the primary region is stored
     /// on many disks, but no member knows whether the change is committed.
-    var unfit: Reason? {
+    var unfit: CodedReason? {
         if let mine = electoralDocument?.member(me), let region = raft.hard.accepted?.document.primaryRegion,
             mine.region != region
         {
@@ -41,10 +41,10 @@ extension Node {
 
     /// The reason why this member may not be the Raft leader, whichever region it is in; nil when there is
     /// none.
-    private var unfitAnywhere: Reason? {
-        guard let document = electoralDocument else { return Reason(.temporary, "no cluster yet") }
+    private var unfitAnywhere: CodedReason? {
+        guard let document = electoralDocument else { return CodedReason(.temporary, "no cluster yet") }
         guard let record = document.member(me), record.instance == instance else {
-            return Reason(.temporary, "not a member")
+            return CodedReason(.temporary, "not a member")
         }
         if record.kind == .witness { return "it is a \(record.kindName)" }
         // The only voter may lead despite its tags or a changed address, because no other member could be
@@ -57,7 +57,7 @@ extension Node {
             let text =
                 "the cluster knows it at \(places[0]), but it is now at \(places[1]). "
                 + "The cluster has not recorded the new address yet"
-            return Reason(.temporary, text)
+            return CodedReason(.temporary, text)
         }
         if rollback.isRolledBack {
             return "its agent's state file was restored to an older state, as from a VM snapshot"
@@ -66,20 +66,20 @@ extension Node {
             return "its machine is a duplicate of a member, such as a cloned VM"
         }
         if fence.report == nil {
-            return Reason(
+            return CodedReason(
                 .temporary,
                 "the guard does not answer (matriarch-guard, which supervises "
                     + "Postgres)")
         }
         if let unusable = postgres.report?.unusable { return "\(unusable)" }
         if postgres.report?.isTorn == true, !mayLead(despite: .interruptedRewind) {
-            return Reason(.temporary, "a rewind of its data was interrupted")
+            return CodedReason(.temporary, "a rewind of its data was interrupted")
         }
         if isStopping { return "it is being stopped" }
         if let healthUnfit { return "\(healthUnfit)" }
         // A state file that can't be written does not disqualify the current leader, which needs the file
         // only to change the cluster document.
-        if let unwrittenReason = store.unwrittenReason, !isLeader { return "\(unwrittenReason)" }
+        if let unwrittenReason = store.stateWriteFailureReason, !isLeader { return "\(unwrittenReason)" }
         if let failedPromotion { return "\(failedPromotion)" }
         if document.systemIdentifier == nil { return nil }
         if mayLead(despite: .unusableData) { return nil }
@@ -105,14 +105,14 @@ extension Node {
     ///
     /// Unlike `unfit`, this includes the boot wait, in which a rebooted member waits for any earlier lease to
     /// expire. The boot wait does not prevent a member from resuming its own role as primary.
-    var unfitToTakeOver: Reason? {
+    var unfitToTakeOver: CodedReason? {
         if let unfitAnywhere { return unfitAnywhere }
         if let dataRefusal { return "\(dataRefusal)" }
         if postgres.state == .standby, let why = postgresRefusal {
-            return Reason(isKeptBehind ? .keptBehind : .other, why)
+            return CodedReason(isKeptBehind ? .keptBehind : .other, why)
         }
         guard raft.isBootWaiting else { return nil }
-        return Reason(
+        return CodedReason(
             .bootWait, "it has just started, and must wait until any earlier lease has expired")
     }
 
@@ -123,7 +123,8 @@ extension Node {
         guard let document, document.systemIdentifier != nil else {
             return document?.voters.all.firstIndex(of: me) ?? 0
         }
-        guard let mine = postgres.report?.position ?? postgres.report?.settled, !isDataSetAside else {
+        guard let mine = postgres.report?.position ?? postgres.report?.finalWALPosition, !isDataSetAside
+        else {
             return document.voters.all.count
         }
         return peers.reports.count { heard in
@@ -132,7 +133,7 @@ extension Node {
                 heard.report.unfit == nil, heard.member != document.primary?.member,
                 let theirs = heard.report.position
             else { return false }
-            let grade = Readiness.Grade(heard.report.notReady)
+            let grade = ReadinessState.ReadinessGrade(heard.report.notReady)
             if grade != readiness.grade { return grade > readiness.grade }
             if theirs == mine { return document.isBefore(heard.member, me) }
             return document.isFresher(theirs, than: mine)
@@ -176,7 +177,7 @@ extension Node {
     }
 
     /// The reason why the health probes rule out this member as a new primary, or nil if they do not.
-    var healthUnfit: String? {
+    private var healthUnfit: String? {
         // A cluster's only voter is never ruled out. No other member could take over, and this member must be
         // ready to run the primary as soon as its disk recovers.
         if isAlone { return nil }

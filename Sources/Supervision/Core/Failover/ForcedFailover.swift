@@ -2,7 +2,7 @@ public import Consensus
 
 /// Identifies the operator who accepted a possible loss of writes, and the time of that decision. These
 /// values are only displayed.
-public struct Consent: Hashable, Codable, Sendable {
+public struct DataLossConsent: Hashable, Codable, Sendable {
     /// The operator's account and the node on which the command was run, such as `root on pg2`.
     public var by: String
     /// The time of the decision, in seconds since 1970, by the clock of the agent that received the command.
@@ -16,7 +16,7 @@ public struct Consent: Hashable, Codable, Sendable {
 
 /// An operator's decision to continue although acknowledged writes may be lost (protocol: Overrides). The
 /// cluster document keeps every override permanently.
-public struct Override: Hashable, Codable, Sendable {
+public struct OperatorOverride: Hashable, Codable, Sendable {
     /// The command that created the override.
     public enum Kind: String, Hashable, Codable, Sendable {
         /// `matriarch failover --force`: a member is promoted that the safety rules would not promote.
@@ -49,10 +49,11 @@ public struct Override: Hashable, Codable, Sendable {
         case isPending = "pending"
     }
 
-    init(_ kind: Kind, target: MemberID?, _ consent: Consent, term: Term, loss: [String]) {
+    init(_ kind: Kind, target: MemberID?, _ consent: DataLossConsent, term: Term, loss: [String]) {
         self.kind = kind
         self.target = target
-        (by, at) = (consent.by, consent.at)
+        by = consent.by
+        at = consent.at
         self.term = term
         self.loss = loss
     }
@@ -66,12 +67,12 @@ extension Node {
     ///
     /// - Parameter wanted: the member that the operator named; nil to let the leader choose.
     /// - Parameter consent: nil for a dry run, which only reports what would be lost.
-    mutating func judgeForcedFailover(
-        to wanted: MemberID?, _ consent: Consent?, _ document: ClusterDocument
+    mutating func handleForcedFailoverCommand(
+        to wanted: MemberID?, _ consent: DataLossConsent?, _ document: ClusterDocument
     ) -> CommandAnswer {
         if let answer = refusalToForce(document) { return answer }
-        let override = Override(
-            .failover, target: wanted, consent ?? Consent(by: "", at: 0), term: raft.term, loss: [])
+        let override = OperatorOverride(
+            .failover, target: wanted, consent ?? DataLossConsent(by: "", at: 0), term: raft.term, loss: [])
         let target: MemberID
         switch choose(with: override) {
         case .wait(let reason): return .refused(barredText(wanted, reason))
@@ -93,14 +94,14 @@ extension Node {
             .forcedFailover, .alarm,
             "\(target) is being promoted, forced by \(override.by). Possible data loss: "
                 + "\(loss.joined(separator: "; "))")
-        drive(.propose(next))
+        stepRaft(.propose(next))
         return CommandAnswer(verdict: .accepted, lines: lines, target: target)
     }
 
     /// Returns the answer to the operator if a failover can't or need not be forced now; nil if it can be
     /// forced.
     private func refusalToForce(_ document: ClusterDocument) -> CommandAnswer? {
-        if holdsPrimacy, let hang {
+        if isCurrentPrimary, let hang {
             // A hung primary can't do a clean switchover, so it must be killed before it can be replaced.
             let isAllowed = document.durability.isQuorum || settings.hangFailover || isPaused
             let way =
@@ -129,7 +130,7 @@ extension Node {
                 + "(rule \(decision.rule)). Try again in a few seconds"
             return .tryAgain("a failover can't be forced yet: \(reason)")
         }
-        guard holdsBack(chooseFreshest()) else {
+        guard blocksFailover(chooseFreshest()) else {
             return .tryAgain("an automatic failover is under way")
         }
         return nil
@@ -168,13 +169,13 @@ extension Node {
     }
 
     /// Returns the lines that describe the data loss to the operator before the operator consents. The same
-    /// lines are stored in the `Override`.
+    /// lines are stored in the `OperatorOverride`.
     ///
     /// - Parameter held: the available member with the most WAL, and the end of that WAL.
     /// - Parameter known: the furthest WAL position that the cluster is known to have reached.
     /// - Parameter away: the members that are unreachable or have no usable WAL.
     func lossText(
-        held: (member: MemberID, position: Position), known: Position, away: [MemberID],
+        held: (member: MemberID, position: WALPosition), known: WALPosition, away: [MemberID],
         _ document: ClusterDocument
     ) -> [String] {
         let bytes = held.position.lsn.behind(known.lsn)
@@ -215,7 +216,7 @@ extension Node {
 extension ClusterDocument {
     /// The override that a failover may use when the safety rules would make it wait; nil if there is no
     /// unused override.
-    public var pendingOverride: Override? { overrides.last.flatMap { $0.isPending ? $0 : nil } }
+    public var pendingOverride: OperatorOverride? { overrides.last.flatMap { $0.isPending ? $0 : nil } }
 
     /// Returns this document with all overrides marked as used. This is done when the cluster has a primary
     /// again, so that the normal safety rules decide the next failover.

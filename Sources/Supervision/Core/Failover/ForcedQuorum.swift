@@ -8,15 +8,15 @@ extension Rule {
         why:
             "This member rejoins the old cluster, which is still running: `matriarch quorum force` "
             + "produced no leader.",
-        applies: { $0.raft.leaderLeftInVain != nil }, action: { _ in .startOver })
+        applies: { $0.raft.survivingOlderLeader != nil }, action: { _ in .startOver })
 
     static let awaitLeftBehind = Rule(
         name: "await-left-behind",
         why: "Promotion waits, because a primary excluded by `matriarch quorum force` may accept writes "
             + "until its lease expires.",
-        applies: { $0.needsFreeze && $0.timeForLeftBehind > .zero },
+        applies: { $0.needsFreeze && $0.leftBehindLeaseRemaining > .zero },
         action: { node in
-            let left = max(1, (node.timeForLeftBehind.milliseconds + 999) / 1000)
+            let left = max(1, (node.leftBehindLeaseRemaining.milliseconds + 999) / 1000)
             return .wait(
                 "waiting \(left) s before a promotion, to avoid two primaries: a member excluded by "
                     + "`matriarch quorum force` might still be running as primary")
@@ -31,7 +31,7 @@ extension Rule {
 /// *left behind*.
 extension Node {
     /// The roles that the reachable members would have after a forced quorum.
-    private struct Remainder {
+    private struct SurvivorRoles {
         /// The primary region after the forced quorum.
         var region: String
         /// The voters after the forced quorum; empty if no member of the region could become the primary.
@@ -50,8 +50,8 @@ extension Node {
     /// - Parameter told: the unreachable members that the operator was shown, or nil. The operator must try
     ///   again if that list has changed.
     /// - Parameter consent: nil for a dry run, which only reports what would happen.
-    mutating func judgeNewGeneration(
-        in wanted: String?, without told: [MemberID]?, _ consent: Consent?
+    mutating func handleForceQuorumCommand(
+        in wanted: String?, without told: [MemberID]?, _ consent: DataLossConsent?
     ) -> CommandAnswer {
         // A proxy member is refused because it may have missed a change to a longer lease. The new leader
         // would then wait too briefly, and promote while the old primary still accepts writes.
@@ -63,9 +63,9 @@ extension Node {
                 "\(me) can't force a quorum, because it is a proxy member or does not belong to a "
                     + "bootstrapped cluster. Run the command on a surviving data member")
         }
-        if let reason = livingOriginal ?? refusalBesideLeader { return .refused(reason) }
+        if let reason = refusalWhileOriginalRuns ?? refusalBesideLeader { return .refused(reason) }
         if let answer = prematureForce(known) { return answer }
-        let document = newcomers(known).reduce(known) { $0.redescribing($1) }
+        let document = selfReportedMembers(known).reduce(known) { $0.redescribing($1) }
         let heard = document.members.map(\.id).filter(isReachable)
         let gone = document.members.map(\.id).filter { !heard.contains($0) }
         if let told, told.sorted() != gone {
@@ -80,12 +80,12 @@ extension Node {
         var answer = CommandAnswer(verdict: .accepted, lines: lines, target: first)
         answer.without = gone
         guard let consent else { return answer }
-        let override = Override(.quorum, target: rest.target, consent, term: raft.term, loss: loss)
+        let override = OperatorOverride(.quorum, target: rest.target, consent, term: raft.term, loss: loss)
         record(
             .forcedQuorum, .alarm,
             "\(consent.by) forced a quorum without \(names(gone)): \(loss.joined(separator: "; "))")
         if isExcluded { endExclusion() }
-        drive(
+        stepRaft(
             .force(
                 document.beginningGeneration(
                     without: gone, rest.voters, rest.syncMembers, rest.region, override, me)))
@@ -140,14 +140,14 @@ extension Node {
     /// Returns the member records with which this member and the other leaderless members describe
     /// themselves. They can be newer than the records in `document`, because there was no leader to update
     /// the document.
-    private func newcomers(_ document: ClusterDocument) -> [Member] {
+    private func selfReportedMembers(_ document: ClusterDocument) -> [Member] {
         ([ownRecord] + claimants).filter { document.instance(of: $0.id) == $0.instance }
     }
 
     /// Whether `member` runs at a different address than `document` records for it. Such a member does not
     /// stand for election.
     private func hasMoved(_ member: MemberID, _ document: ClusterDocument) -> Bool {
-        newcomers(document).contains { $0.id == member && isElsewhere($0) }
+        selfReportedMembers(document).contains { $0.id == member && isElsewhere($0) }
     }
 
     private func mayLead(_ member: MemberID, _ document: ClusterDocument) -> Bool {
@@ -166,9 +166,10 @@ extension Node {
         position(of: member).map { document.counts($0, of: member) } ?? true
     }
 
-    private func position(of member: MemberID) -> Position? {
+    private func position(of member: MemberID) -> WALPosition? {
         member == me
-            ? postgres.report?.position ?? postgres.report?.settled : peers.report(of: member)?.report.position
+            ? postgres.report?.position ?? postgres.report?.finalWALPosition
+            : peers.report(of: member)?.report.position
     }
 
     private func isFit(_ member: MemberID) -> Bool {
@@ -180,8 +181,8 @@ extension Node {
     /// are fit to take over now, then members that are excluded by their tags, and then witnesses.
     private func remainder(
         of document: ClusterDocument, _ heard: [MemberID], in region: String
-    ) -> Remainder {
-        var rest = Remainder(region: region)
+    ) -> SurvivorRoles {
+        var rest = SurvivorRoles(region: region)
         let there = heard.compactMap(document.member).filter { $0.region == region && !$0.isLeaving }
         let whole = there.filter { holdsValidData($0.id) && isPartOfHistory($0.id, document) }
         let willing = whole.filter { !$0.neverLeads }
@@ -202,7 +203,7 @@ extension Node {
 
     private func freshest(
         of members: [MemberID], _ document: ClusterDocument
-    ) -> (member: MemberID, position: Position)? {
+    ) -> (member: MemberID, position: WALPosition)? {
         let held = members.filter(holdsValidData).compactMap { member in
             position(of: member).map { (member, $0) }
         }
@@ -229,14 +230,14 @@ extension Node {
         var known = held.position
         for place in gone.compactMap({ peers.report(of: $0)?.report.position })
             + [peers.lastPrimary].compactMap({ $0 })
-        where document.standing(of: place) == .current && document.isFresher(place, than: known) {
+        where document.historyRelation(of: place) == .current && document.isFresher(place, than: known) {
             known = place
         }
         return lossText(held: held, known: known, away: gone, document)
     }
 
     /// Returns the lines that tell the operator the result and the risks of the forced quorum.
-    private func outlook(_ document: ClusterDocument, _ rest: Remainder, _ gone: [MemberID]) -> [String] {
+    private func outlook(_ document: ClusterDocument, _ rest: SurvivorRoles, _ gone: [MemberID]) -> [String] {
         let voters: String = "\(names(rest.voters)), in region \(rest.region)"
         var lines: [String] = [
             rest.voters.count == 1
@@ -261,7 +262,7 @@ extension Node {
                     + "old voters (\(names(document.voters.all))) renews its lease, and then until that "
                     + "lease expires. First make sure that the cut-off members are switched off",
                 "a member that comes back rejoins as a new member. Writes that only it has are discarded. "
-                    + "At most \(Divergence.keptBytes.byteSize) of their WAL is saved in "
+                    + "At most \(WALDivergence.keptBytes.byteSize) of their WAL is saved in "
                     + "<data_directory>.diverged/",
             ]
         }
@@ -272,11 +273,11 @@ extension Node {
 
     /// A message that tells the operator why this member hears neither a Raft leader nor a majority of the
     /// voters, and what to do. Nil when the member is not in that situation.
-    var forsakenReason: String? {
+    var noMajorityAdvice: String? {
         if let known = identityBlockage {
             return "\(known.reason): \(known.remedy ?? "")"
         }
-        guard raft.isForsaken, isInCluster, let document = raft.hard.accepted?.document,
+        guard raft.hasLeaderTimedOut, isInCluster, let document = raft.hard.accepted?.document,
             document.systemIdentifier != nil, !document.voters.isMajority(isReachable)
         else { return nil }
         let silent = document.voters.all.filter { !isReachable($0) }
@@ -296,11 +297,11 @@ extension Node {
         let offer = Message.offer(term: raft.term, entry, committed: entry.version)
         for member in entry.document.leftBehind {
             sendWhenDurable(
-                .send(Envelope(cluster: clusterID, body: .consensus(offer)), to: .member(member.id)))
+                .send(PeerMessage(cluster: clusterID, body: .consensus(offer)), to: .member(member.id)))
         }
     }
 
-    /// Stores the promotions (`Lineage` records) that the `former` document had and that the document of a
+    /// Stores the promotions (`TimelineRecord` records) that the `former` document had and that the document of a
     /// new generation lacks. Members that a forced quorum excluded may have promoted a standby in the
     /// meantime. The cluster's history then lacks that timeline, or uses its ID for another promotion.
     mutating func noteLostBranches(of former: Entry<ClusterDocument>) {
@@ -311,7 +312,7 @@ extension Node {
             guard let begin = own.switchLSN, let other = document.lineage(own.timeline) else { return false }
             return other.epoch == own.epoch && other.switchLSN.map { $0 != begin } == true
         }
-        if hasTwin || !isMember(identity) { doubtOwnHistory() }
+        if hasTwin || !isMember(identity) { markDataUnproven() }
         let lost = former.document.lineages.filter { document.lineage($0.timeline)?.epoch != $0.epoch }
         guard !lost.isEmpty else { return }
         var record = store.data
@@ -321,7 +322,8 @@ extension Node {
 
     /// Whether the local WAL ends on a timeline that a forced quorum dropped from the cluster's history.
     var holdsLostBranch: Bool {
-        (postgres.report?.position ?? postgres.report?.settled).map(store.data.isOnLostBranch) ?? false
+        (postgres.report?.position ?? postgres.report?.finalWALPosition).map(store.data.isOnLostBranch)
+            ?? false
     }
 
     /// Forgets the timelines that a forced quorum dropped. This is called once the local Postgres follows the
@@ -340,7 +342,7 @@ extension Node {
     /// the forced quorum. The old voters' promises to elect no other leader do not bind the new voters, so
     /// the new leader must wait for that lease to expire. A pending change of the lease duration may have
     /// taken effect among the excluded members, so the longer of the two durations is used.
-    var timeForLeftBehind: Duration {
+    fileprivate var leftBehindLeaseRemaining: Duration {
         guard let document, document.pendingOverride?.kind == .quorum, let promotion = leadership?.promotion
         else { return .zero }
         let lease = max(document.leaseMilliseconds, document.wantedLeaseMilliseconds ?? 0)
@@ -358,7 +360,7 @@ extension ClusterDocument {
     /// set and primary region, and lacks the members in `gone`. Any switchover or pause is cancelled.
     func beginningGeneration(
         without gone: [MemberID], _ voters: [MemberID], _ syncMembers: [MemberID], _ region: String,
-        _ override: Override,
+        _ override: OperatorOverride,
         _ me: MemberID
     ) -> ClusterDocument {
         var next = self
@@ -367,18 +369,20 @@ extension ClusterDocument {
         next.generation += 1
         next.voters = Voters(voters)
         next.primaryRegion = region
-        next.durability.current = Durability.SyncSet(syncMembers)
+        next.durability.current = SyncQuorum.SyncSet(syncMembers)
         next.durability.next = nil
-        (next.switchover, next.loan, next.pause) = (nil, nil, nil)
+        next.switchover = nil
+        next.loan = nil
+        next.pause = nil
         for member in gone { next.remove(member, isLeftBehind: self.member(member)?.isLeaving != true) }
         next.overrides.append(override)
         return next
     }
 }
 
-extension DataRecord {
+extension LocalDataRecord {
     /// Whether `position` is on a timeline that a forced quorum dropped from the cluster's history.
-    func isOnLostBranch(_ position: Position) -> Bool {
+    func isOnLostBranch(_ position: WALPosition) -> Bool {
         lostBranches?.contains { $0.timeline == position.timeline } ?? false
     }
 }

@@ -20,7 +20,8 @@ extension Rule {
             guard var configuration = node.managedConfiguration(asPrimary: false) else {
                 return .wait(nil)
             }
-            (configuration.isKnownStandby, configuration.forksToCut) = (node.store.data.isKnownStandby, node.forksToCut)
+            configuration.isKnownStandby = node.store.data.isKnownStandby
+            configuration.forksToCut = node.forksToCut
             return .order(.startStandby(configuration))
         })
 
@@ -39,7 +40,7 @@ extension Rule {
             + "standby's WAL ends.",
         applies: { node in
             node.postgres.state == .standby && node.postgres.report?.gate == .closed
-                && (node.postgres.report?.settled == nil || node.awaitsReplay)
+                && (node.postgres.report?.finalWALPosition == nil || node.awaitsReplay)
                 && node.postgres.report?.isReplayHeldUp == true
                 && node.fence.armedEpoch == nil && node.mayTry(.freeze)
         },
@@ -82,8 +83,9 @@ extension Rule {
 extension FreezeAnswer {
     /// Marks the answer as that of a standby that can't be promoted yet, because it is still replaying its
     /// WAL. `end` is the furthest position at which that WAL can end.
-    mutating func stillReplays(upTo end: Position) {
-        (endInFiles, unpromotable) = (end, unpromotable ?? "it is still replaying its WAL")
+    mutating func stillReplays(upTo end: WALPosition) {
+        endInFiles = end
+        unpromotable = unpromotable ?? "it is still replaying its WAL"
     }
 }
 
@@ -91,7 +93,8 @@ extension Node {
     /// Whether this member is the Raft leader and must promote a new primary. Before the promotion, the
     /// members must be frozen, which means that they stop receiving WAL.
     var needsFreeze: Bool {
-        guard isLeader, let document, document.systemIdentifier != nil, !isBarredByPause, mayMakePrimary else {
+        guard isLeader, let document, document.systemIdentifier != nil, !isBarredByPause, mayMakePrimary
+        else {
             return false
         }
         // Until the leader has committed an entry of its own term, it does not know which document is final.
@@ -100,7 +103,7 @@ extension Node {
         let accepted = raft.hard.accepted?.document.primary?.member
         guard raft.hasOwnCommit || (accepted != me && document.primary?.member != me) else { return false }
         if document.primary?.member == me, document.primary?.epoch == raft.term { return false }
-        if isGoingOn || suspendedUntil != nil { return false }
+        if hasProposedResume || suspendedUntil != nil { return false }
         return postgres.report != nil && !mayResume && !canReopen
     }
 
@@ -117,7 +120,7 @@ extension Node {
     /// Whether this member has proposed a cluster document in which it continues as the primary in the
     /// current term. Anything that it learns in the meantime is evaluated only after that document is
     /// committed.
-    private var isGoingOn: Bool {
+    private var hasProposedResume: Bool {
         guard let document = raft.hard.accepted?.document, let primary = document.primary else {
             return false
         }
@@ -126,7 +129,7 @@ extension Node {
 
     /// Handles the Raft leader's request to stop receiving WAL. The term is written to the state file, so
     /// that the member stays frozen after a restart.
-    mutating func takeFreeze(_ term: Term, from sender: Sender) {
+    mutating func handleFreezeRequest(_ term: Term, from sender: Sender) {
         guard term == raft.term, raft.leader == sender.member || sender.member == me else { return }
         // The request is ignored while the cluster is being demoted to a standby cluster. A leader that runs
         // Matriarch 0.4 does not know about the demotion, and would promote a member.
@@ -143,7 +146,7 @@ extension Node {
     /// request is repeated until the member's answer is final.
     mutating func askForFreezes() {
         guard isLeader, needsFreeze, let document, let promotion = leadership?.promotion else { return }
-        if failover.owedFreeze?.term != raft.term { takeFreeze(raft.term, from: identity) }
+        if failover.owedFreeze?.term != raft.term { handleFreezeRequest(raft.term, from: identity) }
         for member in document.members where member.kind == .data && member.id != me {
             // A member that reported an obstacle to its promotion is asked again even after a final answer.
             // The obstacle may disappear, or be forgotten when the member's agent restarts.
@@ -190,7 +193,7 @@ extension Node {
             leadership?.promotion.heard(answer, from: me)
         } else {
             sendWhenDurable(
-                .send(Envelope(cluster: clusterID, body: .frozen(answer)), to: .member(owed.leader)))
+                .send(PeerMessage(cluster: clusterID, body: .frozen(answer)), to: .member(owed.leader)))
         }
     }
 
@@ -213,19 +216,21 @@ extension Node {
         // that yet. So the member does not count as frozen while that operation runs.
         if case .follow? = jobs.foreground?.order { return .pending("it has yet to stop replication") }
         guard report.gate == .closed else { return .pending("the walreceiver is being stopped") }
-        guard let settled = report.settled else { return .pending(unsettledReason) }
+        guard let settled = report.finalWALPosition else { return .pending(unknownWALEndReason) }
         if store.data.isOnLostBranch(settled) { return .noData }
         // WAL can appear diverged only because it ends in a partial record past the fork. The position is
         // then reported without that record, so that the rest of the WAL still counts.
-        return .frozen(document?.standing(of: settled) == .diverged ? postgres.walEnd ?? settled : settled)
+        return .frozen(
+            document?.historyRelation(of: settled) == .diverged ? postgres.walEnd ?? settled : settled)
     }
 
     /// An upper bound for the end of the local WAL, read from the files in pg_wal. It is nil unless
     /// replication has stopped and unfinished replay is the only reason why the exact end is not known yet.
-    private var frozenEndInFiles: Position? {
-        guard let report = postgres.report, let end = report.endInFiles, report.gate == .closed, fence.isAlive,
+    private var frozenEndInFiles: WALPosition? {
+        guard let report = postgres.report, let end = report.endInFiles, report.gate == .closed,
+            fence.isPostgresAlive,
             fence.armedEpoch == nil, dataReplacement == nil, !store.data.isOnLostBranch(end),
-            document?.standing(of: end) != .diverged,
+            document?.historyRelation(of: end) != .diverged,
             // Any operation other than the freeze may add WAL that the report does not show yet.
             jobs.foreground == nil || jobs.foreground?.order == .freeze
         else { return nil }
@@ -235,10 +240,12 @@ extension Node {
     /// The reason why the local Postgres is down and will stay down for now; nil if it runs or may still
     /// start. In this state Postgres receives and acknowledges no WAL, and the end of its WAL is unknown.
     var startFailure: String? {
-        guard !fence.isAlive, postgres.state == .stopped || postgres.state == .absent else { return nil }
+        guard !fence.isPostgresAlive, postgres.state == .stopped || postgres.state == .absent else {
+            return nil
+        }
         if let why = postgres.report?.unusable ?? startObstacle { return why }
         if postgres.state == .absent { return "its data directory is gone" }
-        guard jobs.failureCount(of: .startStandby) >= Jobs.startAttempts else { return nil }
+        guard jobs.failureCount(of: .startStandby) >= PostgresJobs.startAttempts else { return nil }
         return "Postgres does not start: \(jobs.failure(of: .startStandby)?.reason ?? "")"
     }
 
@@ -255,12 +262,13 @@ extension Node {
 
     /// The minimum time between two restarts that raise settings to the primary's values. It prevents a tight
     /// restart loop if a restart does not raise them.
-    static let raiseInterval: Duration = .seconds(10)
+    private static let raiseInterval: Duration = .seconds(10)
 
     /// Whether this standby must restart because settings such as `max_connections` are lower than on the
     /// primary. With such settings it can neither replay WAL nor be promoted.
-    var mustRaiseSettings: Bool {
-        guard postgres.state == .standby, fence.armedEpoch == nil, postgres.report?.isBelowRequirements == true,
+    fileprivate var mustRaiseSettings: Bool {
+        guard postgres.state == .standby, fence.armedEpoch == nil,
+            postgres.report?.isBelowRequirements == true,
             hasUsableData
         else { return false }
         return postgres.startedAt.map { now - $0 >= Node.raiseInterval } ?? true

@@ -7,13 +7,13 @@ extension Node {
     /// Returns why promoting the frozen member with the most WAL could lose an acknowledged write, or nil if
     /// no such write can be lost.
     func missingSyncMembers(
-        _ frozen: [(MemberID, Position)], _ document: ClusterDocument, _ promotion: Promotion
+        _ frozen: [(MemberID, WALPosition)], _ document: ClusterDocument, _ promotion: PromotionProgress
     ) -> String? {
         if holdsFinal(frozen, document) { return nil }
         if let lack = missingExternalWAL(beyond: .zero, document) { return lack }
-        let syncMembers = frozen.filter { !hasGoneBack($0.0, $0.1, document, promotion) }
-        if syncMembers.contains(where: { isWholeOfLastPrimary($0.0, $0.1, document) }) { return nil }
-        let holders = syncMembers.map(\.0) + branchedOff(before: syncMembers, document, promotion)
+        let syncMembers = frozen.filter { !hasLostKnownWAL($0.0, $0.1, document, promotion) }
+        if syncMembers.contains(where: { isIntactLastPrimary($0.0, $0.1, document) }) { return nil }
+        let holders = syncMembers.map(\.0) + divergedSyncHolders(before: syncMembers, document, promotion)
         for syncSet in document.durability.syncSets {
             let here = syncSet.members.filter(holders.contains)
             guard here.count < syncSet.frozenNeeded else { continue }
@@ -22,7 +22,7 @@ extension Node {
             return "no member is promoted, because an acknowledged write could be lost. At least "
                 + "\(syncSet.frozenNeeded) of \(members) must answer and have usable WAL. These do not: "
                 + "\(away.joined(separator: ", ")). Start or reconnect any member that "
-                + "is down; \(Override.wayOut)"
+                + "is down; \(OperatorOverride.forceFailoverHint)"
         }
         return nil
     }
@@ -33,8 +33,9 @@ extension Node {
     /// A member with valid but diverged data, such as a primary that died with unsent WAL, holds the complete
     /// history up to the fork. If the WAL of `syncMembers` reaches that fork, the diverged member can't be
     /// the only holder of a write that must survive.
-    private func branchedOff(
-        before syncMembers: [(MemberID, Position)], _ document: ClusterDocument, _ promotion: Promotion
+    private func divergedSyncHolders(
+        before syncMembers: [(MemberID, WALPosition)], _ document: ClusterDocument,
+        _ promotion: PromotionProgress
     ) -> [MemberID] {
         let counted = syncMembers.filter { mayHoldAcknowledged($0.0, $0.1, document) }
         guard let newest = counted.map(\.1.lsn).max() else { return [] }
@@ -42,7 +43,7 @@ extension Node {
             guard case .frozen(let end) = line.answer.verdict, line.answer.dataState == .valid,
                 let fork = document.divergence(of: end)?.fork
             else { return false }
-            return fork.lsn <= newest && !hasGoneBack(line.member, fork, document, promotion)
+            return fork.lsn <= newest && !hasLostKnownWAL(line.member, fork, document, promotion)
         }.map(\.member)
     }
 
@@ -50,14 +51,14 @@ extension Node {
     /// client. That is possible for a member of the synchronous set, for the last primary, and for a member
     /// that has all WAL of a cleanly stopped primary.
     func mayHoldAcknowledged(
-        _ member: MemberID, _ position: Position, _ document: ClusterDocument
+        _ member: MemberID, _ position: WALPosition, _ document: ClusterDocument
     ) -> Bool {
         document.countsOn(member) || document.primary?.member == member
             || holdsFinal([(member, position)], document)
     }
 
     /// Returns the member's name and the reason why its WAL does not count, for a message.
-    private func absence(_ member: MemberID, _ promotion: Promotion) -> String {
+    private func absence(_ member: MemberID, _ promotion: PromotionProgress) -> String {
         switch promotion.answer(of: member)?.verdict {
         case .pending(let why), .refused(let why): "\(member) (\(why))"
         case .noData: "\(member) (no valid data)"
@@ -69,7 +70,7 @@ extension Node {
     /// Whether one of the `frozen` members has all the WAL that the previous primary wrote before its clean
     /// shutdown. In a standby cluster that is being promoted, the WAL must instead reach the recorded end of
     /// the source's WAL.
-    private func holdsFinal(_ frozen: [(MemberID, Position)], _ document: ClusterDocument) -> Bool {
+    private func holdsFinal(_ frozen: [(MemberID, WALPosition)], _ document: ClusterDocument) -> Bool {
         if let end = externalWALEnd(document) { return frozen.contains { $0.1.lsn >= end.lsn } }
         guard let final = switchover.final, final.term + 1 >= raft.term, final.term < raft.term,
             final.position.timeline == document.primary?.timeline
@@ -82,8 +83,8 @@ extension Node {
     ///
     /// The result is also true for a member whose promotion did not finish, if it still has the WAL with
     /// which it was chosen. Such a member acknowledged nothing, and was proven to hold all earlier writes.
-    private func isWholeOfLastPrimary(
-        _ member: MemberID, _ position: Position, _ document: ClusterDocument
+    private func isIntactLastPrimary(
+        _ member: MemberID, _ position: WALPosition, _ document: ClusterDocument
     ) -> Bool {
         guard document.primary?.member == member, let lineage = document.currentLineage else { return false }
         if position.timeline == lineage.timeline { return true }
@@ -95,12 +96,12 @@ extension Node {
     /// data directory was restored to an older state, and lacks writes that the member has acknowledged.
     ///
     /// - Parameter end: the last position of the member's WAL that is part of the cluster's history.
-    private func hasGoneBack(
-        _ member: MemberID, _ end: Position, _ document: ClusterDocument, _ promotion: Promotion
+    private func hasLostKnownWAL(
+        _ member: MemberID, _ end: WALPosition, _ document: ClusterDocument, _ promotion: PromotionProgress
     ) -> Bool {
         // Once a member's promotion has begun, the parent timeline ends slightly before the position that the
         // member reported earlier. That is not a sign of a restored directory.
-        if document.isUnopenedTip(end, of: member) { return false }
+        if document.isOnUnconfirmedTimeline(end, of: member) { return false }
         let heard = promotion.answers.map(\.answer.lastPrimary) + [peers.lastPrimary]
         // A position that a primary was heard to have is compared only with that primary's own WAL. A standby
         // that was about to follow that primary never had this WAL.
@@ -111,7 +112,7 @@ extension Node {
         // position within that last partial record does not prove that WAL was lost.
         let begun = promotion.answer(of: member)?.begunRecordEnd ?? end.lsn
         return known.contains { position in
-            guard let held = document.historyHeld(by: position), held > end.lsn else { return false }
+            guard let held = document.lastSharedLSN(by: position), held > end.lsn else { return false }
             return position.timeline != end.timeline || held >= begun
         }
     }

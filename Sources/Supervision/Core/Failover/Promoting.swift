@@ -3,7 +3,7 @@ import Consensus
 /// The rules by which the Raft leader reserves a timeline and promotes its Postgres, or hands the leadership
 /// to a better candidate (protocol: Promotion).
 ///
-/// Each promotion has a `Lineage` record in the cluster document. The record is *reserved* before the
+/// Each promotion has a `TimelineRecord` record in the cluster document. The record is *reserved* before the
 /// promotion, so that no timeline ID is used twice, and becomes *open* when the promotion has succeeded.
 extension Rule {
     static let burnPromotion = Rule(
@@ -28,7 +28,9 @@ extension Rule {
         name: "open-lineage",
         why: "The successful promotion is being recorded in the cluster, so that standbys may follow the "
             + "new timeline.",
-        applies: { $0.isReservedHere && $0.leadership?.promotion.promoted != nil && $0.fence.isAlive },
+        applies: {
+            $0.isReservedHere && $0.leadership?.promotion.promoted != nil && $0.fence.isPostgresAlive
+        },
         action: { node in
             guard let document = node.document, let promoted = node.leadership?.promotion.promoted else {
                 return .wait(nil)
@@ -44,7 +46,7 @@ extension Rule {
         why: "After a failed promotion Postgres is killed: the next attempt needs a new election and a "
             + "new timeline.",
         applies: {
-            $0.isReservedHere && $0.leadership?.promotion.hasFailed == true && $0.fence.isAlive
+            $0.isReservedHere && $0.leadership?.promotion.hasFailed == true && $0.fence.isPostgresAlive
                 && $0.fence.armedEpoch != nil
         },
         action: { _ in .kill("its promotion failed") })
@@ -101,10 +103,10 @@ extension Rule {
         why: "Each promotion reserves a timeline number that the cluster has never used.",
         applies: { node in
             guard node.needsFreeze, case .promote(let member) = node.chooseFreshest() else { return false }
-            return member == node.me && node.postgres.report?.settled != nil
+            return member == node.me && node.postgres.report?.finalWALPosition != nil
         },
         action: { node in
-            guard let document = node.document, let position = node.postgres.report?.settled else {
+            guard let document = node.document, let position = node.postgres.report?.finalWALPosition else {
                 return .wait(nil)
             }
             return .reserve(document.reserving(for: node.me, term: node.raft.term, from: position))
@@ -115,12 +117,12 @@ extension Rule {
         why:
             "A leader that can't determine where its own WAL ends would block the failover, so "
             + "it steps down.",
-        applies: { $0.standIn != nil },
+        applies: { $0.replacementLeader != nil },
         action: { node in
             .release(
-                to: node.standIn,
+                to: node.replacementLeader,
                 "\(node.me) can't determine where its own WAL ends, so it hands the failover over to "
-                    + "\(node.standIn?.name ?? "another member")")
+                    + "\(node.replacementLeader?.name ?? "another member")")
         })
 
     static let awaitFreeze = Rule(
@@ -135,7 +137,7 @@ extension Rule {
             case .pull(let member, let position):
                 let hint =
                     node.leadership?.promotion.hasRepeatedPull == true
-                    ? ", which has not succeeded so far; \(Override.wayOut)" : ""
+                    ? ", which has not succeeded so far; \(OperatorOverride.forceFailoverHint)" : ""
                 return .wait("fetching WAL from \(member) up to \(position)\(hint)")
             case .promote: return .wait(nil)
             }
@@ -152,7 +154,7 @@ extension Node {
 
     /// The value that the state file must hold before this member's Postgres is promoted: the current term
     /// and the reserved timeline.
-    var promotionIntent: Intent {
+    fileprivate var promotionIntent: PostgresRoleIntent {
         .promoting(epoch: raft.term, timeline: document?.primary?.timeline ?? 0)
     }
 
@@ -177,7 +179,7 @@ extension Node {
     /// Marks the promotion as failed if the timeline was reserved `Timings.promoteTimeout` ago and the
     /// promotion could not even be started, because Postgres does not respond. Otherwise this member would
     /// stay the Raft leader forever, although another member could be promoted.
-    mutating func boundPromotion() {
+    mutating func enforcePromotionTimeout() {
         guard let since = leadership?.promotion.reservedAt, isReservedHere, jobs.foreground == nil,
             leadership?.promotion.promoted == nil,
             leadership?.promotion.hasFailed == false, now - since >= Timings.promoteTimeout

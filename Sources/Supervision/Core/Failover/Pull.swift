@@ -24,7 +24,7 @@ extension Rule {
 extension Node {
     /// How long one attempt to fetch WAL may last without progress. Progress in replay also counts, because
     /// Postgres fetches nothing until it has replayed the WAL that it already has.
-    static let pullTime = Duration.seconds(10)
+    private static let pullTime = Duration.seconds(10)
 
     /// Returns the member from which to fetch WAL: the one with the most WAL beyond `position`, which is
     /// where the WAL of the member to be promoted ends. Returns nil if there is nothing worth fetching.
@@ -38,11 +38,11 @@ extension Node {
     ///
     /// - Parameter isBound: whether every acknowledged write must survive, which is the case with synchronous
     ///   replication unless an operator has forced the failover.
-    func fullest(
-        _ frozen: [(MemberID, Position)], beyond position: Position, _ document: ClusterDocument,
-        _ promotion: Promotion, isBound: Bool
-    ) -> (member: MemberID, position: Position)? {
-        var best: (member: MemberID, position: Position)?
+    func bestWALSource(
+        _ frozen: [(MemberID, WALPosition)], beyond position: WALPosition, _ document: ClusterDocument,
+        _ promotion: PromotionProgress, isBound: Bool
+    ) -> (member: MemberID, position: WALPosition)? {
+        var best: (member: MemberID, position: WALPosition)?
         for (member, theirs) in frozen where document.isFresher(theirs, than: best?.position ?? position) {
             let isOpenToAsk =
                 !promotion.pulled.contains(member) || (isPulling && promotion.pull?.from == member)
@@ -67,11 +67,11 @@ extension Node {
 
     /// Makes the local Postgres stream WAL from `member`, in order to reach `position`. Returns whether the
     /// operation was started.
-    mutating func beginPull(from member: MemberID, _ position: Position) -> Bool {
+    mutating func beginPull(from member: MemberID, _ position: WALPosition) -> Bool {
         guard let mine = myRecord, let document, let source = document.member(member) else { return false }
         leadership?.promotion.beginPull(from: member, upTo: position, at: now)
         var upstream = document.upstream(
-            for: mine, named: mine.joiningName, from: source, on: position.timeline)
+            for: mine, named: mine.joiningApplicationName, from: source, on: position.timeline)
         complete(&upstream)
         record(
             .pull, .notice,

@@ -52,12 +52,12 @@ struct Fence: Sendable {
     // to the guard too recently.
 
     mutating func arm(epoch: Term, until deadline: Instant, suspends: Bool, at now: Instant) -> NodeEffect? {
-        guard Self.takeTurn(&armAskedAt, every: Self.armInterval, at: now) else { return nil }
+        guard Self.checkRateLimit(&armAskedAt, every: Self.armInterval, at: now) else { return nil }
         return renew(epoch: epoch, until: deadline, suspends: suspends)
     }
 
     mutating func disarm(at now: Instant) -> NodeEffect? {
-        guard let epoch = report?.epoch, Self.takeTurn(&disarmAskedAt, every: Self.armInterval, at: now)
+        guard let epoch = report?.epoch, Self.checkRateLimit(&disarmAskedAt, every: Self.armInterval, at: now)
         else {
             return nil
         }
@@ -65,12 +65,14 @@ struct Fence: Sendable {
     }
 
     mutating func kill(because reason: String, at now: Instant) -> NodeEffect? {
-        guard Self.takeTurn(&killAskedAt, every: Self.killInterval, at: now) else { return nil }
+        guard Self.checkRateLimit(&killAskedAt, every: Self.killInterval, at: now) else { return nil }
         killBegan(at: now)
         return .killPostgres(reason: reason)
     }
 
-    private static func takeTurn(_ last: inout Instant?, every interval: Duration, at now: Instant) -> Bool {
+    private static func checkRateLimit(_ last: inout Instant?, every interval: Duration, at now: Instant)
+        -> Bool
+    {
         if let last, now - last < interval { return false }
         last = now
         return true
@@ -95,11 +97,11 @@ extension Fence {
 
     /// Whether the guard reports that any Postgres process exists. It is false while the guard does not
     /// answer.
-    var isAlive: Bool { report?.isPostgresAlive ?? false }
+    var isPostgresAlive: Bool { report?.isPostgresAlive ?? false }
 
     /// Whether Postgres processes still exist, but all have SIGKILL pending and can never run their code
     /// again.
-    var isDoomed: Bool { isAlive && report?.isDoomed == true }
+    var isKillPending: Bool { isPostgresAlive && report?.isKillPending == true }
 
     /// The Raft term for which the guard permits a primary; nil if the guard is disarmed or does not answer.
     var armedEpoch: Term? { report?.epoch }

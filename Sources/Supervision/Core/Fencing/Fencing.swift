@@ -34,7 +34,7 @@ extension Rule {
         why:
             "Postgres is killed because another member was elected leader: any new write on this "
             + "member would be lost.",
-        applies: { $0.isOverthrown && $0.fence.isAlive },
+        applies: { $0.isOverthrown && $0.fence.isPostgresAlive },
         action: { node in
             let leader = node.raft.leader?.name ?? "another member"
             return .kill(
@@ -47,15 +47,17 @@ extension Rule {
         why:
             "Postgres is being killed: this member lost the leadership during its promotion, and "
             + "pg_promote() can't be cancelled.",
-        applies: { $0.fence.isAlive && $0.isPromotionOrphaned },
-        action: { .kill("this member's term as leader (\($0.fence.armedEpoch ?? 0)) ended during the promotion") })
+        applies: { $0.fence.isPostgresAlive && $0.isPromotionOrphaned },
+        action: {
+            .kill("this member's term as leader (\($0.fence.armedEpoch ?? 0)) ended during the promotion")
+        })
 
     static let leaseEnding = Rule(
         name: "lease-ending",
         why: "A primary that can't reach a majority of the voters must stop "
             + "before its lease expires.",
         applies: { node in
-            guard node.fence.isAlive, let due = node.demotionDue, node.hasLedHere,
+            guard node.fence.isPostgresAlive, let due = node.leaseShutdownDue, node.hasLedHere,
                 node.jobs.foreground?.order.kind != .stop
             else { return false }
             return node.now >= due && !node.switchover.isClosed
@@ -72,7 +74,7 @@ extension Rule {
         name: "disarm-the-dead",
         why: "Postgres is down, so the agent withdraws its permission to run as primary. Only a new "
             + "election can restore that.",
-        applies: { $0.fence.armedEpoch != nil && !$0.fence.isAlive && !$0.isEntitledToEpoch },
+        applies: { $0.fence.armedEpoch != nil && !$0.fence.isPostgresAlive && !$0.isEntitledToEpoch },
         action: { _ in .disarm })
 
     static let doomedRelease = Rule(
@@ -81,7 +83,7 @@ extension Rule {
             "The killed Postgres processes are stuck on disk I/O but can't write, so the leader can "
             + "safely step down at once.",
         applies: { node in
-            node.isLeader && node.fence.isDoomed && node.fence.armedEpoch == nil
+            node.isLeader && node.fence.isKillPending && node.fence.armedEpoch == nil
                 && (node.switchover.isClosed || !node.switchover.isRunning && node.restartCandidate != nil)
         },
         action: { node in
@@ -110,7 +112,7 @@ extension Rule {
         name: "kill-unarmed",
         why: "Postgres is being killed to prevent two primaries: it runs as primary without the "
             + "cluster's permission (a lease).",
-        applies: { $0.fence.isAlive && $0.fence.armedEpoch == nil && $0.postgres.state == .primary },
+        applies: { $0.fence.isPostgresAlive && $0.fence.armedEpoch == nil && $0.postgres.state == .primary },
         action: { _ in .kill("it runs as primary, but matriarch-guard is not enforcing a lease for it") })
 
     static let arm = Rule(
@@ -119,7 +121,8 @@ extension Rule {
             + "primary's lease expires.",
         applies: { node in
             node.isLeader && node.isPrimaryOnRecord && node.view.primary?.epoch == node.raft.term
-                && node.fence.armedEpoch != node.raft.term && node.leaseAhead && !node.switchover.isRunning
+                && node.fence.armedEpoch != node.raft.term && node.hasLeaseTimeLeft
+                && !node.switchover.isRunning
         },
         action: { _ in .arm })
 
@@ -139,7 +142,8 @@ extension Rule {
             + "is about to expire.",
         remedy: "bring back a majority of the voters",
         applies: { node in
-            node.holdsPrimacy && node.postgres.state == .stopped && node.fence.armedEpoch == node.raft.term
+            node.isCurrentPrimary && node.postgres.state == .stopped
+                && node.fence.armedEpoch == node.raft.term
                 && !node.switchover.isRunning && node.isLeaseRunningOut
         },
         action: { _ in .wait("no majority of the voters answers, and the lease is about to expire") })
@@ -171,9 +175,9 @@ extension Node {
 
     /// Whether this member may restart its dead Postgres as the primary in the term that the guard is armed
     /// for. If it may not, the rule `disarmTheDead` disarms the guard.
-    var isEntitledToEpoch: Bool {
-        isLeader && fence.armedEpoch == raft.term && holdsPrimacy && !switchover.isStopped && !isStopping
-            && leaseAhead && !mustLetGo && !isPrimaryRetired
+    fileprivate var isEntitledToEpoch: Bool {
+        isLeader && fence.armedEpoch == raft.term && isCurrentPrimary && !switchover.isStopped && !isStopping
+            && hasLeaseTimeLeft && !mustGiveUpPrimaryRole && !isPrimaryRetired
     }
 
     /// Whether the local Postgres is certain not to write. The guard must be disarmed, and Postgres must be
@@ -183,13 +187,13 @@ extension Node {
     /// that the guard is still killing.
     var isFenced: Bool {
         fence.armedEpoch == nil
-            && (!fence.isAlive || postgres.state == .standby && view.primary?.epoch != raft.term)
+            && (!fence.isPostgresAlive || postgres.state == .standby && view.primary?.epoch != raft.term)
     }
 
     /// Whether this agent process is the Raft leader, or has let clients connect to its primary at some time.
     /// Only then does the agent shut Postgres down ahead of the guard's deadline. An agent that has just
     /// restarted instead tries to be elected again, and leaves the fencing to the guard if that fails.
-    var hasLedHere: Bool { leadership != nil || postgres.wasPrimary }
+    fileprivate var hasLedHere: Bool { leadership != nil || postgres.wasPrimary }
 
     /// Moves the guard's deadline forward after the lease was renewed, and tells the guard whether to suspend
     /// or kill Postgres at that deadline. Sends nothing if neither has changed.
@@ -209,12 +213,12 @@ extension Node {
 
     /// The time at which the guard must start killing Postgres, so that all processes are gone when the lease
     /// expires. It is nil while this member holds no lease.
-    var guardDeadline: Instant? { raft.leaseEnd.map { $0 - raft.heldTimings.killMargin } }
+    private var guardDeadline: Instant? { raft.leaseEnd.map { $0 - raft.heldTimings.killMargin } }
 
     /// The time at which the agent must begin to shut down the primary if the lease is not renewed, so that
     /// the shutdown can finish before the guard's deadline. It is nil if the guard is disarmed, if Postgres
     /// is dead or suspended, or if the agent leaves the stop to the guard (`usesWholeLease`).
-    var demotionDue: Instant? {
+    var leaseShutdownDue: Instant? {
         guard !usesWholeLease, let guardReport = fence.report, let epoch = guardReport.epoch,
             guardReport.isPostgresAlive, !guardReport.isSuspended
         else {
@@ -228,13 +232,13 @@ extension Node {
 
     /// Whether this member has no lease, or so little of it is left that a primary would have to begin
     /// shutting down now.
-    var isLeaseRunningOut: Bool {
+    fileprivate var isLeaseRunningOut: Bool {
         guard let guardDeadline else { return true }
         return guardDeadline - raft.heldTimings.timeToStop <= now
     }
 
     /// Whether this member holds a lease whose `guardDeadline` is still in the future.
-    var leaseAhead: Bool {
+    var hasLeaseTimeLeft: Bool {
         guard let guardDeadline else { return false }
         return guardDeadline > now
     }
@@ -261,12 +265,14 @@ extension Node {
 
     /// How long Postgres processes may survive a kill before they count as stuck. The value is five times the
     /// measured time that it takes to kill a busy Postgres.
-    static let deathTimeout = Duration.seconds(1)
+    private static let deathTimeout = Duration.seconds(1)
 
     /// A description of the fault if Postgres processes have survived a kill, and nil otherwise. Such processes
     /// are blocked in the kernel, where no signal reaches them and from where they acknowledge nothing.
     var unkillable: String? {
-        guard fence.isAlive, let since = fence.killingSince, now - since >= Node.deathTimeout else { return nil }
+        guard fence.isPostgresAlive, let since = fence.killingSince, now - since >= Node.deathTimeout else {
+            return nil
+        }
         return "its Postgres was killed, but some of its processes are stuck in the kernel"
     }
 }

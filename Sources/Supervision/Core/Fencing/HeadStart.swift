@@ -26,9 +26,9 @@ extension Node {
     /// Sends this member's status to the other voters while the primary is silent. Raft followers normally
     /// hear only from the leader, so without these messages they could not tell the loss of the leader from
     /// an outage of the whole network.
-    mutating func callOtherVoters() {
+    mutating func broadcastReportToVoters() {
         guard primarySilence != nil, let voters = document?.voters.all else { return }
-        var envelope = Envelope(cluster: clusterID, body: .news)
+        var envelope = PeerMessage(cluster: clusterID, body: .news)
         envelope.report = ownReport()
         for voter in voters where voter != me && voter != view.primary?.member {
             emit(.send(envelope, to: .member(voter)))
@@ -40,11 +40,13 @@ extension Node {
     /// machine was paused.
     mutating func giveHeadStart() {
         guard let silence = primarySilence, let voters = document?.voters else { return }
-        // The window must be long enough for the other voters' first `callOtherVoters` message to arrive.
+        // The window must be long enough for the other voters' first `broadcastReportToVoters` message to arrive.
         // With the longest allowed heartbeat interval, that message comes after 0.55 lease durations.
         let window = raft.timings.lease.scaled(by: 0.7)
-        func isHeard(_ voter: MemberID) -> Bool { peers.report(of: voter).map { now - $0.at < window } ?? false }
+        func isHeard(_ voter: MemberID) -> Bool {
+            peers.report(of: voter).map { now - $0.at < window } ?? false
+        }
         guard silence >= window, !voters.isMajority({ $0 == me || isHeard($0) }) else { return }
-        drive(.standBack(until: now + Timings.headStart))
+        stepRaft(.standBack(until: now + Timings.headStart))
     }
 }

@@ -24,19 +24,22 @@ extension Rule {
         name: "suspended-campaign",
         why: "Postgres was suspended when its lease expired. To resume, this member must win an "
             + "election, to rule out a new primary.",
-        applies: { $0.fence.isSuspended && ($0.isLeader ? $0.fence.armedEpoch == $0.raft.term : !$0.raft.isResuming) },
+        applies: {
+            $0.fence.isSuspended && ($0.isLeader ? $0.fence.armedEpoch == $0.raft.term : !$0.raft.isResuming)
+        },
         action: { _ in .campaign })
 
     static let suspendedResume = Rule(
         name: "suspended-resume",
         why: "This member was elected again and no other was promoted meanwhile, so it continues as primary.",
-        applies: { $0.fence.isSuspended && $0.raft.canPropose && !$0.holdsPrimacy },
+        applies: { $0.fence.isSuspended && $0.raft.canPropose && !$0.isCurrentPrimary },
         action: { .resume($0.documentWithEpoch()) })
 
     static let wake = Rule(
         name: "wake",
         why: "A new election has confirmed this primary, so its suspended processes are resumed.",
-        applies: { $0.fence.isSuspended && $0.holdsPrimacy && $0.leaseAhead }, action: { _ in .arm })
+        applies: { $0.fence.isSuspended && $0.isCurrentPrimary && $0.hasLeaseTimeLeft }, action: { _ in .arm }
+    )
 
     static let suspended = Rule(
         name: "suspended",
@@ -77,7 +80,7 @@ extension Node {
     /// Any SIGCONT would let a suspended primary run again. Suspension is therefore allowed only if commits
     /// wait for a standby, so that a primary that was replaced still cannot acknowledge them.
     var maySuspend: Bool {
-        guard view.maySuspendPrimary, usesWholeLease, holdsPrimacy, let run = leadership?.primary,
+        guard view.maySuspendPrimary, usesWholeLease, isCurrentPrimary, let run = leadership?.primary,
             let accepted = raft.hard.accepted?.document
         else { return false }
         return accepted.maySuspendPrimary && accepted.voters.contains(me) && reasonNotToWake == nil
@@ -86,7 +89,8 @@ extension Node {
 
     /// The reason why a suspended Postgres must be killed rather than continued; nil if it may continue.
     fileprivate var reasonNotToWake: String? {
-        guard let epoch = fence.armedEpoch, isPrimaryOnRecord, hasOpenLineage, epoch >= view.lineage?.epoch ?? .max
+        guard let epoch = fence.armedEpoch, isPrimaryOnRecord, hasOpenLineage,
+            epoch >= view.lineage?.epoch ?? .max
         else { return "\(me) is no longer the cluster's primary" }
         if Generation(of: epoch) != Generation(of: raft.term) { return "`matriarch quorum force` was run" }
         if isStopping || jobs.foreground != nil {
@@ -97,8 +101,8 @@ extension Node {
     }
 
     mutating func campaignToWake() {
-        drive(.stepDown)
-        drive(.resume)
+        stepRaft(.stepDown)
+        stepRaft(.resume)
     }
 
     mutating func recordSuspension() {
@@ -136,7 +140,7 @@ extension Node {
     /// Returns whether a probe result should be ignored because it only reflects that Postgres is suspended,
     /// or was suspended until a moment ago.
     func isOfSuspension(_ report: PostgresReport) -> Bool {
-        if report.state == .primary || fence.armedEpoch == nil || !fence.isAlive { return false }
+        if report.state == .primary || fence.armedEpoch == nil || !fence.isPostgresAlive { return false }
         if suspendedUntil != nil { return true }
         guard let woke = fence.wokeAt else { return false }
         return report.takenAt <= woke

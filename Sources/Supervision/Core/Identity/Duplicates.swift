@@ -14,18 +14,18 @@ extension Rule {
         remedy: Node.ownRemedy,
         applies: { $0.duplicates.original != nil },
         action: { node in
-            if node.fence.isAlive {
+            if node.fence.isPostgresAlive {
                 return .kill(
                     "this machine is a duplicate of a member, such as a cloned VM")
             }
-            return node.isStopping ? node.farewell : .wait(node.duplicateReason)
+            return node.isStopping ? node.finalShutdownAction : .wait(node.duplicateReason)
         })
 }
 
 extension Node {
     /// Where the sender of a message runs, compared with the address that the cluster has recorded for that
     /// member.
-    enum Whereabouts {
+    enum SenderLocation {
         /// The sender runs at the member's recorded address, or is not a member at all.
         case home
         /// The sender runs at another address, and no agent has recently answered at the member's recorded
@@ -72,14 +72,14 @@ extension Node {
 
     /// Returns the agent process to which this node is connected at the recorded address of the sender's
     /// member, or nil if there is no such connection.
-    private func resident(for sender: Sender, _ origin: LinkOrigin) -> BootNonce? {
+    private func resident(for sender: Sender, _ origin: SenderConnectionInfo) -> BootNonce? {
         guard !origin.links.isEmpty, let recorded = document?.member(sender.member)?.peerAddress else {
             return nil
         }
         return origin.links.first { $0.address.isSamePlace(as: recorded) }?.agent
     }
 
-    func whereabouts(of sender: Sender, _ origin: LinkOrigin) -> Whereabouts {
+    func whereabouts(of sender: Sender, _ origin: SenderConnectionInfo) -> SenderLocation {
         guard let record = document?.member(sender.member), record.instance == sender.instance else {
             return .home
         }
@@ -90,21 +90,25 @@ extension Node {
         guard let declared = origin.declared, !declared.isSamePlace(as: record.peerAddress) else {
             return .home
         }
-        let isSilent = duplicates.lastAtHome(sender.member).map { now - $0 >= silenceBeforeMove }
+        let isSilent = duplicates.lastHeardAtRecordedAddress(sender.member).map {
+            now - $0 >= silenceBeforeMove
+        }
         return isSilent != false && now - startedAt >= Node.dialTime ? .moved : .doubtful
     }
 
     /// Returns whether the sender is accepted as the member that it claims to be, and is not a suspected
     /// duplicate. The daemon checks this for the peer requests and replies that it handles without passing
     /// them to `Node`.
-    public func isMemberItself(_ sender: Sender, _ origin: LinkOrigin) -> Bool {
+    public func isMemberItself(_ sender: Sender, _ origin: SenderConnectionInfo) -> Bool {
         whereabouts(of: sender, origin) != .doubtful
     }
 
     /// Stops treating the sender as a duplicate if its message shows that an operator has run `matriarch
     /// quorum force` on the sender's side. This applies only while this node has no leader, and is not
     /// connected to an agent at the member's recorded address.
-    mutating func pardonIfForced(_ envelope: Envelope, from sender: Sender, _ origin: LinkOrigin) {
+    mutating func clearSuspicionIfQuorumForced(
+        _ envelope: PeerMessage, from sender: Sender, _ origin: SenderConnectionInfo
+    ) {
         guard case .consensus(let message) = envelope.body, raft.isOutdated(by: message), isForsaken,
             resident(for: sender, origin) == nil
         else { return }
@@ -112,8 +116,10 @@ extension Node {
     }
 
     /// Handles a dropped message from a suspected duplicate by recording the suspicion. If the sender is
-    /// confirmed to be a duplicate, replies with a `DuplicateVerdict` that tells the sender so.
-    mutating func turnAway(_ sender: Sender, _ origin: LinkOrigin, on channel: Channel?) {
+    /// confirmed to be a duplicate, replies with a `DuplicateMachineNotice` that tells the sender so.
+    mutating func rejectSuspectedDuplicate(
+        _ sender: Sender, _ origin: SenderConnectionInfo, on channel: InboundLinkID?
+    ) {
         guard let resident = resident(for: sender, origin), resident != sender.nonce,
             let recorded = document?.member(sender.member)?.peerAddress
         else { return }
@@ -123,15 +129,15 @@ extension Node {
         // the previous agent process. Sending a message on that connection makes a stale connection close.
         guard duplicates.isConfirmed(sender) else { return send(.news, to: .member(sender.member)) }
         guard let channel else { return }
-        var envelope = Envelope(cluster: clusterID, body: .news)
-        envelope.duplicate = DuplicateVerdict(nonce: sender.nonce, original: recorded)
+        var envelope = PeerMessage(cluster: clusterID, body: .news)
+        envelope.duplicate = DuplicateMachineNotice(nonce: sender.nonce, original: recorded)
         emit(.send(envelope, to: .channel(channel)))
     }
 
     /// Returns the address of a duplicate machine, as text for an alarm. A duplicate whose `node_address` is
     /// a host name advertises its original's address, so in that case the remote host of the connection is
     /// returned instead.
-    private func address(of origin: LinkOrigin, besides recorded: PeerAddress) -> String {
+    private func address(of origin: SenderConnectionInfo, besides recorded: PeerAddress) -> String {
         guard let declared = origin.declared, !declared.isSamePlace(as: recorded) else {
             return origin.host ?? "an unknown address"
         }
@@ -178,7 +184,7 @@ extension Node {
     ///
     /// - Parameter dialled: the address that this agent dialled, or nil if the other agent opened the
     ///   connection.
-    mutating func metNamesake(_ agent: BootNonce, _ origin: LinkOrigin, dialled: PeerAddress?) {
+    mutating func metNamesake(_ agent: BootNonce, _ origin: SenderConnectionInfo, dialled: PeerAddress?) {
         if let dialled, addressOfOriginal?.isSamePlace(as: dialled) == true {
             return refuseOwnMachine(for: dialled)
         }
@@ -195,7 +201,7 @@ extension Node {
     /// A sole voter can record any address for itself, so it also accepts the notice if no other member is
     /// reachable. If its primary accepts writes, the sole voter first gives the other members `searchTime` to
     /// connect.
-    mutating func take(_ verdict: DuplicateVerdict) {
+    mutating func handleDuplicateNotice(_ verdict: DuplicateMachineNotice) {
         let isUnfollowed = isAlone && !hearsAnotherMember
         guard verdict.nonce == nonce,
             myRecord?.peerAddress.isSamePlace(as: verdict.original) == true
@@ -210,17 +216,17 @@ extension Node {
     /// be mistaken for a member that has moved.
     private mutating func refuseOwnMachine(for original: PeerAddress) {
         let isNew = duplicates.original == nil
-        drive(.stepDown)
+        stepRaft(.stepDown)
         duplicates.originalAnswered(at: original, now)
         if isNew { persist() }
     }
 
     /// Sends a message to all members, at most once a second, to show that this duplicate machine is still
     /// running. The messages keep the members' alarm about the duplicate active.
-    mutating func speakAsDuplicate() {
+    mutating func sendDuplicateHeartbeat() {
         connectPeers(document)
         guard joining.takeTurnToAsk(every: .seconds(1), at: now) else { return }
-        var envelope = Envelope(cluster: clusterID, body: .news)
+        var envelope = PeerMessage(cluster: clusterID, body: .news)
         envelope.isFromDuplicate = true
         emit(.send(envelope, to: .everyone))
     }
@@ -228,7 +234,7 @@ extension Node {
     /// The message that refuses `matriarch quorum force` on this duplicate machine because its original
     /// answered recently. Nil if this machine is not a duplicate, or if the original has been silent for
     /// `alarmTime`.
-    var livingOriginal: String? {
+    var refusalWhileOriginalRuns: String? {
         guard let original = duplicates.original, let seen = duplicates.originalSeenAt,
             now - seen < Node.alarmTime
         else { return nil }
@@ -248,7 +254,7 @@ extension Node {
         }
     }
 
-    var duplicateBlockage: Explanation.Blockage? {
+    var duplicateBlockage: ClusterExplanation.WriteBlocker? {
         duplicateReason.map { .init(reason: $0, remedy: Node.ownRemedy) }
     }
 
@@ -273,7 +279,7 @@ extension Node {
         return found
     }
 
-    private func alarm(for suspect: DuplicateWatch.Suspect) -> Problem {
+    private func alarm(for suspect: DuplicateMachineDetector.SuspectedDuplicate) -> Problem {
         let text =
             "\(me) refuses the machine at \(suspect.address), because that machine is a copy of member "
             + "\(suspect.sender.member)'s machine (such as a cloned virtual machine)"

@@ -71,7 +71,7 @@ extension Node {
 
     /// The reason why this member can't yet accept the agents at the voters' new addresses for an election,
     /// with a remedy for the operator. Nil if nothing prevents that.
-    private var obstacleToBinding: Explanation.Blockage? {
+    private var obstacleToBinding: ClusterExplanation.WriteBlocker? {
         let others = possibleVoters.filter { $0 != me }
         if let silent = others.first(where: { !claimants.map(\.id).contains($0) }) {
             return .init(
@@ -105,12 +105,12 @@ extension Node {
 
     /// The explanation that `matriarch explain` prints while an address change prevents an election. Nil
     /// unless a voter has changed its address and this member has no leader.
-    var relocationBlockage: Explanation.Blockage? {
+    private var relocationBlockage: ClusterExplanation.WriteBlocker? {
         guard heardLeader == nil, !movedVoters.isEmpty else { return nil }
-        let waiting = Explanation.Blockage(
+        let waiting = ClusterExplanation.WriteBlocker(
             reason: "The voters have not confirmed the change yet",
             remedy: "if this persists, run `matriarch explain` on the other voters")
-        let blockage = raft.isForsaken ? obstacleToBinding ?? waiting : waiting
+        let blockage = raft.hasLeaderTimedOut ? obstacleToBinding ?? waiting : waiting
         return .init(
             reason: "no leader is known after an address change: \(Self.whereabouts(of: movedVoters)). "
                 + "\(blockage.reason)",
@@ -123,18 +123,18 @@ extension Node {
     /// A voter that has kept its address must remember the binding across a restart, because it could
     /// otherwise vote with the original of a cloned machine. A voter that has moved need not, because its
     /// votes do not count without a binding.
-    var storedBinding: Relocation.Binding? { hasMoved ? nil : relocation.binding }
+    var storedBinding: VoterAddressChange.ElectionParticipants? { hasMoved ? nil : relocation.binding }
 
     /// Runs periodically, and acts while this member has no leader and some member's address has changed.
     /// Chooses the agent processes with which to hold an election (the binding) if that is safe, and sends
     /// this member's current address to the other members.
     mutating func seekMovedVoters() {
-        guard raft.isForsaken, isInCluster, !rollback.isRolledBack, raft.isGenerationCommitted,
+        guard raft.hasLeaderTimedOut, isInCluster, !rollback.isRolledBack, raft.isGenerationCommitted,
             hasMoved || claimants.contains(where: isElsewhere)
         else { return }
         if possibleVoters.contains(me), hasMajorityMoved, obstacleToBinding == nil {
             let heard = possibleVoters.map { relocation.claims[$0] }
-            let binding = Relocation.Binding(
+            let binding = VoterAddressChange.ElectionParticipants(
                 members: heard.map { $0?.claim.member ?? ownRecord },
                 agents: heard.map { $0?.agent ?? nonce }, recorded: recordedAddresses)
             if relocation.bind(binding), storedBinding != nil { persist() }
@@ -142,7 +142,7 @@ extension Node {
         // A binding that must survive a restart is announced only when it is on disk. Skipping the claim is
         // harmless, because the next periodic call sends it.
         guard storedBinding == nil || store.ledger.isClean else { return }
-        var envelope = Envelope(cluster: clusterID, body: .news)
+        var envelope = PeerMessage(cluster: clusterID, body: .news)
         envelope.claim = AddressClaim(member: ownRecord, agents: relocation.binding?.agents)
         envelope.report = ownReport()
         emit(.send(envelope, to: .everyone))
@@ -154,7 +154,7 @@ extension Node {
     /// Records which agent process sent a message under a member's name, and the address claim in the
     /// message, if any. Every message counts as proof that its agent is running. That includes the message in
     /// which an original machine rejects its clone.
-    mutating func noteVoice(of sender: Sender, _ claim: AddressClaim?) {
+    mutating func noteSenderProcess(of sender: Sender, _ claim: AddressClaim?) {
         guard claim != nil || !relocation.claims.isEmpty, isMember(sender), sender.member != me else {
             return
         }
@@ -178,11 +178,11 @@ extension Node {
     mutating func reviewBinding() {
         guard let binding = relocation.binding else { return }
         var isOver = binding.recorded != recordedAddresses || !raft.isGenerationCommitted
-        if case .follower(let follower) = raft.role, let leader = follower.leader, !raft.isForsaken {
+        if case .follower(let follower) = raft.role, let leader = follower.leader, !raft.hasLeaderTimedOut {
             isOver = isOver || !binding.includes(leader)
         }
         guard isOver else { return }
-        relocation = Relocation()
+        relocation = VoterAddressChange()
         persist()
     }
 
@@ -192,5 +192,7 @@ extension Node {
 
     /// Explains why no leader is elected if the cause is a duplicate machine, a member that was restored to an
     /// older state, or voters at new addresses. Nil if it is none of these.
-    var identityBlockage: Explanation.Blockage? { duplicateBlockage ?? rollbackBlockage ?? relocationBlockage }
+    var identityBlockage: ClusterExplanation.WriteBlocker? {
+        duplicateBlockage ?? rollbackBlockage ?? relocationBlockage
+    }
 }

@@ -15,16 +15,16 @@ public struct StateSequence: Hashable, Codable, Sendable {
 
 /// The highest sequence number that a member's state file is known to have reached. `nonce` identifies the
 /// run of that member's agent that reached the number.
-public struct SeenSequence: Hashable, Codable, Sendable {
+public struct ObservedStateSequence: Hashable, Codable, Sendable {
     public var member: MemberID
-    public var instance: Instance
+    public var instance: StateDirectoryID
     public var nonce: BootNonce
     public var reached: UInt64
 }
 
 /// A message that tells an agent that it was rolled back: it started with an older state file than the one
 /// that the sender knows it had before.
-public struct RollbackVerdict: Hashable, Codable, Sendable {
+public struct RollbackNotice: Hashable, Codable, Sendable {
     /// The identifier of the agent run that this message is meant for. Any other run of that agent ignores
     /// the message.
     public var nonce: BootNonce
@@ -40,7 +40,7 @@ extension Rule {
         name: "rolled-back-fence",
         why: "This member was restored to an older state (such as a snapshot). Its Postgres is "
             + "killed to prevent a split brain.",
-        applies: { $0.rollback.isRolledBack && $0.fence.isAlive },
+        applies: { $0.rollback.isRolledBack && $0.fence.isPostgresAlive },
         action: { _ in
             .kill(
                 "this member was restored to an older state (such as a snapshot), which risks a split brain")
@@ -53,7 +53,7 @@ extension Rule {
         remedy: Node.rollbackRemedy,
         applies: { $0.rollback.isRolledBack },
         action: { node in
-            if node.isStopping { return node.farewell }
+            if node.isStopping { return node.finalShutdownAction }
             if node.rollback.verdict?.isLed == true { return .startOver }
             return .wait(
                 "this member was restored to an older state (such as a snapshot). Only a leader can "
@@ -70,7 +70,7 @@ extension Node {
         + "`matriarch quorum force`"
 
     /// Returns the highest known sequence number of the member's state file, or nil if none is known.
-    public func witnessed(of member: MemberID) -> UInt64? {
+    public func highestSeenSequence(of member: MemberID) -> UInt64? {
         guard let instance = document?.instance(of: member) else { return nil }
         return rollback.furthest(of: member, instance)?.reached
     }
@@ -81,10 +81,10 @@ extension Node {
     ///
     /// - Parameter isAtHome: whether the sender is at the address that the cluster document lists for it.
     mutating func passesRollbackCheck(
-        _ envelope: Envelope, from sender: Sender, isAtHome: Bool, on channel: Channel?
+        _ envelope: PeerMessage, from sender: Sender, isAtHome: Bool, on channel: InboundLinkID?
     ) -> Bool {
         if case .rolledBack(let verdict) = envelope.body {
-            takeVerdict(verdict, from: sender)
+            handleRollbackVerdict(verdict, from: sender)
             return false
         }
         if case .consensus(let message) = envelope.body, raft.isOutdated(by: message) {
@@ -98,8 +98,8 @@ extension Node {
             // The sequence number is recorded only for a sender at its listed address. A copy of the
             // machine at another address could reach a higher number, which would make the original look
             // rolled back.
-            witness(
-                SeenSequence(
+            recordSeenSequence(
+                ObservedStateSequence(
                     member: sender.member, instance: sender.instance, nonce: sender.nonce,
                     reached: life.reached))
         }
@@ -127,7 +127,7 @@ extension Node {
 
     /// The reason and remedy that `matriarch explain` shows when there is no leader and a reachable voter was
     /// rolled back. It is nil in all other cases.
-    var rollbackBlockage: Explanation.Blockage? {
+    var rollbackBlockage: ClusterExplanation.WriteBlocker? {
         let restored = (document?.voters.all ?? []).filter { isReachable($0) && isWaitingAsRolledBack($0) }
         guard heardLeader == nil, !restored.isEmpty else { return nil }
         let names = restored.map(\.name).joined(separator: ", ")
@@ -142,7 +142,7 @@ extension Node {
     /// written.
     ///
     /// A delayed message from an earlier run of the agent also matches this condition. That is harmless: the
-    /// message is dropped, and the current run ignores a `RollbackVerdict` that names another run.
+    /// message is dropped, and the current run ignores a `RollbackNotice` that names another run.
     private func isRolledBack(_ sender: Sender, _ life: StateSequence) -> Bool {
         guard isMember(sender), sender.member != me,
             let known = rollback.furthest(of: sender.member, sender.instance)
@@ -152,28 +152,28 @@ extension Node {
 
     /// Records a peer's sequence number, whether this member saw it or the leader passed it on. Only the
     /// highest number of each peer is kept.
-    mutating func witness(_ seen: SeenSequence) {
+    mutating func recordSeenSequence(_ seen: ObservedStateSequence) {
         guard seen.member != me, document?.instance(of: seen.member) == seen.instance else { return }
         rollback.observe(seen)
     }
 
-    private mutating func tellRolledBack(_ sender: Sender, on channel: Channel?) {
-        let verdict = RollbackVerdict(
+    private mutating func tellRolledBack(_ sender: Sender, on channel: InboundLinkID?) {
+        let verdict = RollbackNotice(
             nonce: sender.nonce, reached: rollback.furthest(of: sender.member, sender.instance)?.reached ?? 0,
             isLed: raft.leader != nil && raft.leader != sender.member && !rollback.isRolledBack,
             term: raft.term)
-        let destination = channel.map { Destination.channel($0) } ?? .member(sender.member)
+        let destination = channel.map { MessageDestination.channel($0) } ?? .member(sender.member)
         send(.rolledBack(verdict), to: destination)
     }
 
     /// Handles a peer's notice that this member was rolled back. If the notice is valid, this member steps
     /// down, stops taking part in elections, and raises an alarm.
-    private mutating func takeVerdict(_ verdict: RollbackVerdict, from sender: Sender) {
+    private mutating func handleRollbackVerdict(_ verdict: RollbackNotice, from sender: Sender) {
         guard isMember(sender), verdict.nonce == nonce, verdict.reached > store.ledger.began,
             Generation(of: verdict.term ?? raft.term) >= raft.generation
         else { return }
         if rollback.isRolledBack { return rollback.accept(verdict) }
-        drive(.stepDown)
+        stepRaft(.stepDown)
         rollback.accept(verdict)
         record(
             .rolledBack, .alarm,
@@ -186,10 +186,10 @@ extension Node {
     }
 
     /// Sends this member's status to all other members while it is rolled back and knows of no leader. Peers
-    /// answer with a new `RollbackVerdict`, which says whether a leader can now admit this member again.
+    /// answer with a new `RollbackNotice`, which says whether a leader can now admit this member again.
     mutating func seekVerdict() {
         guard rollback.verdict?.isLed == false, let document else { return }
-        var envelope = Envelope(cluster: clusterID, body: .news)
+        var envelope = PeerMessage(cluster: clusterID, body: .news)
         envelope.report = ownReport()
         for member in document.members where member.id != me { emit(.send(envelope, to: .member(member.id))) }
     }

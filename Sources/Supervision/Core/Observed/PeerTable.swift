@@ -2,13 +2,13 @@ import Consensus
 
 /// A beacon and the time at which it arrived. A beacon is the announcement about the primary that the Raft
 /// leader sends with its heartbeats.
-struct HeardBeacon: Sendable {
-    let beacon: Beacon
+struct ReceivedAnnouncement: Sendable {
+    let beacon: PrimaryAnnouncement
     let at: Instant
 }
 
 /// Another member's status report, and the time at which this node or the leader received it.
-struct HeardReport: Sendable {
+struct ReceivedMemberReport: Sendable {
     var member: MemberID
     var report: MemberReport
     var at: Instant
@@ -21,18 +21,18 @@ struct PeerTable: Sendable {
     private static let channelLimit = 256
 
     /// The leader's latest announcement about the primary; nil if none has been received.
-    private(set) var beacon: HeardBeacon?
+    private(set) var beacon: ReceivedAnnouncement?
     /// The latest announcement which said that the primary accepts clients; nil if there has been none.
-    private(set) var openBeacon: HeardBeacon?
+    private(set) var openBeacon: ReceivedAnnouncement?
     /// The last time that the leader's announcements changed from "the primary does not accept clients" to
     /// "the primary accepts clients"; nil if that has not happened.
     private(set) var reopenedAt: Instant?
     /// The latest status report of each member, sorted by member.
-    private(set) var reports: [HeardReport] = []
+    private(set) var reports: [ReceivedMemberReport] = []
     /// The most recent WAL position of a primary that this agent has learned since it started; nil if it has
     /// learned none.
-    private(set) var lastPrimary: Position?
-    private(set) var trail = PositionTrail()
+    private(set) var lastPrimary: WALPosition?
+    private(set) var trail = PrimaryLSNHistory()
     /// The time at which this node last heard from another member as Raft leader, or itself stepped down as
     /// leader. If the leader has failed, the failure happened after this time.
     private(set) var leaderHeardAt: Instant
@@ -42,7 +42,7 @@ struct PeerTable: Sendable {
     /// The sorted addresses of the peers to which the agent was told to keep connections.
     private(set) var links: [PeerAddress] = []
     /// The connections that peers have opened to this node, at most one for each member.
-    private var channels: [(member: MemberID, channel: Channel)] = []
+    private var channels: [(member: MemberID, channel: InboundLinkID)] = []
     /// The Postgres system identifier of the cluster's current data. WAL positions that are reported for
     /// another identifier are discarded. It is nil unless a major upgrade, which changes the identifier, is
     /// on record.
@@ -50,14 +50,14 @@ struct PeerTable: Sendable {
 
     init(now: Instant) { leaderHeardAt = now }
 
-    func report(of member: MemberID) -> HeardReport? {
+    func report(of member: MemberID) -> ReceivedMemberReport? {
         let index = index(of: member)
         return index < reports.count && reports[index].member == member ? reports[index] : nil
     }
 
-    func channel(of member: MemberID) -> Channel? { channels.first { $0.member == member }?.channel }
+    func channel(of member: MemberID) -> InboundLinkID? { channels.first { $0.member == member }?.channel }
 
-    mutating func linked(by member: MemberID, on channel: Channel) {
+    mutating func linked(by member: MemberID, on channel: InboundLinkID) {
         channels.removeAll { $0.member == member }
         channels.append((member, channel))
         if channels.count > Self.channelLimit { channels.removeFirst() }
@@ -73,18 +73,18 @@ struct PeerTable: Sendable {
 
     /// Stores an announcement from the leader. Returns false, and keeps the stored announcement, if the
     /// stored one is a later announcement of the same term.
-    mutating func heard(_ new: Beacon, at now: Instant) -> Bool {
+    mutating func heard(_ new: PrimaryAnnouncement, at now: Instant) -> Bool {
         leaderHeardAt = now
         campaignSince = nil
         if let known = beacon?.beacon, known.term == new.term, known.sequence > new.sequence { return false }
         if new.opened, beacon?.beacon.opened == false { reopenedAt = now }
-        beacon = HeardBeacon(beacon: new, at: now)
+        beacon = ReceivedAnnouncement(beacon: new, at: now)
         if new.opened { openBeacon = beacon }
         if new.primary != nil, let position = new.position { primaryReached(position, at: now) }
         return true
     }
 
-    mutating func heard(_ heard: HeardReport) {
+    mutating func heard(_ heard: ReceivedMemberReport) {
         var heard = heard
         heard.report.keepPositions(of: system)
         heard.report.unfitCode = heard.report.unfitCode ?? heard.report.unfit.map(ReasonCode.init(released:))
@@ -100,13 +100,13 @@ struct PeerTable: Sendable {
 
     /// Stores a member's status report that the leader has forwarded, unless a newer report of that member is
     /// already stored.
-    mutating func heard(_ line: RosterLine, at now: Instant) {
+    mutating func heard(_ line: RosterEntry, at now: Instant) {
         let at = now - .milliseconds(max(0, line.ageMilliseconds))
         if let known = report(of: line.member), known.at >= at { return }
-        heard(HeardReport(member: line.member, report: line.report, at: at))
+        heard(ReceivedMemberReport(member: line.member, report: line.report, at: at))
     }
 
-    mutating func primaryReached(_ position: Position, at now: Instant) {
+    mutating func primaryReached(_ position: WALPosition, at now: Instant) {
         lastPrimary = position
         trail.note(position.lsn, at: now)
     }
@@ -117,7 +117,10 @@ struct PeerTable: Sendable {
     }
 
     mutating func forgetPositions() {
-        (beacon, openBeacon, lastPrimary, trail) = (nil, nil, nil, PositionTrail())
+        beacon = nil
+        openBeacon = nil
+        lastPrimary = nil
+        trail = PrimaryLSNHistory()
     }
 
     mutating func prune(to document: ClusterDocument) {

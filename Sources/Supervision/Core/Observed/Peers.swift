@@ -11,7 +11,7 @@ extension Node {
     /// The latest beacon from the leader of the current term, or nil if none has arrived within one lease
     /// duration. On the leader of a standby cluster, the beacon instead describes the external primary that
     /// the cluster replicates from.
-    var freshBeacon: Beacon? {
+    var freshBeacon: PrimaryAnnouncement? {
         if hasExternalUpstream, isLeader { return externalBeacon }
         guard let beacon = peers.beacon, beacon.beacon.term == raft.term, now - beacon.at < raft.timings.lease
         else {

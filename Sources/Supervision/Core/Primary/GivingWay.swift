@@ -40,7 +40,9 @@ extension Node {
         guard let leadership else { return awaitsOpening || isRecent(peers.reopenedAt) }
         // The former primary is not counted as a standby, because it may need a checkpoint and a rewind
         // before it can acknowledge any commit.
-        guard let opened = leadership.primary.openedAt else { return isAboutToOpen(without: formerPrimary) }
+        guard let opened = leadership.primary.openedAt else {
+            return isAboutToOpen(without: document?.formerPrimary)
+        }
         return leadership.promotion.promoted != nil && isRecent(opened)
     }
 
@@ -68,9 +70,6 @@ extension Node {
         }
         return syncSet.acknowledgements > 0 && able >= syncSet.acknowledgements
     }
-
-    /// The member that was the primary on the parent of the current timeline; nil if there is none.
-    var formerPrimary: MemberID? { view.lineage?.parent.flatMap { document?.lineage($0) }?.member }
 
     /// Whether `successor` can take over from this primary without its help. The running standbys must
     /// suffice both to promote `successor` and to acknowledge its commits.

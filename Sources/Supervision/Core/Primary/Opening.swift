@@ -20,14 +20,14 @@ extension Node {
                 "\(me) is the primary now, but once it is a standby, a failover could not promote it "
                     + "again: \(why)")
         }
-        drive(.beat)
+        stepRaft(.beat)
     }
 
     /// Whether clients may be let in. With synchronous replication, enough synchronous standbys must first
     /// have the primary's WAL, because whatever a client reads must survive the next failover. Otherwise it
     /// is enough that Postgres is configured as primary, or has kept running as primary from an earlier term.
-    private func mayOpen(_ leadership: Leadership) -> Bool {
-        if document?.durability.isQuorum == true { return isSecured }
+    private func mayOpen(_ leadership: LeaderTermState) -> Bool {
+        if document?.durability.isQuorum == true { return isSyncQuorumConfirmed }
         return postgres.applied?.isPrimary == true
             || (leadership.primary.isResumed && leadership.primary.diedAt == nil)
     }
@@ -50,7 +50,7 @@ extension Node {
     var openingObstacle: String? {
         guard leadership != nil, leadership?.primary.openedAt == nil, writesAsPrimary else { return nil }
         if let why = jobs.failure(of: .configure)?.reason {
-            return "\(OrderKind.configure.activity) failed: \(why)"
+            return "\(PostgresOperationKind.configure.activity) failed: \(why)"
         }
         guard postgres.applied != nil, let syncSet = document?.durability.target else {
             return "Postgres is being configured as primary"
@@ -80,6 +80,6 @@ extension Node {
         record(
             .reattached, .notice,
             "the agent started and found Postgres still running as the primary (term \(epoch))")
-        drive(.resume)
+        stepRaft(.resume)
     }
 }

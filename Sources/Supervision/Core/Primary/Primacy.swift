@@ -14,14 +14,15 @@ extension Node {
 
     /// Whether this member is the Raft leader, and the cluster document names it as the primary for the
     /// current term, with no promotion unfinished. Postgres need not be running.
-    var holdsPrimacy: Bool {
+    var isCurrentPrimary: Bool {
         isLeader && isPrimaryOnRecord && hasOpenLineage && view.primary?.epoch == raft.term
     }
 
     /// Whether the local Postgres runs as the cluster's current primary and may write. The guard must be
     /// armed for the current term, and its deadline must not have passed.
     var writesAsPrimary: Bool {
-        holdsPrimacy && fence.isAlive && fence.armedEpoch == raft.term && postgres.state == .primary
+        isCurrentPrimary && fence.isPostgresAlive && fence.armedEpoch == raft.term
+            && postgres.state == .primary
             && (fence.report.map { now < $0.deadline } ?? false)
     }
 
@@ -48,7 +49,9 @@ extension Node {
             primary.epoch < raft.term, store.data.state == .valid, postgres.state == .stopped,
             postgres.report?.unusable == nil, postgres.report?.isTorn != true, !isDataSetAside
         else { return false }
-        guard let position = postgres.report?.settled ?? postgres.report?.position else { return false }
+        guard let position = postgres.report?.finalWALPosition ?? postgres.report?.position else {
+            return false
+        }
         return position.timeline == primary.timeline && unpromotable == nil && isSureOfItsWAL
     }
 
@@ -58,7 +61,7 @@ extension Node {
     /// can't: the directory may have been restored from an older copy, while a member with more WAL is
     /// unreachable. Starting as primary would then write different WAL at the same LSNs of the same timeline.
     /// That risk does not exist if no other member holds data.
-    var isSureOfItsWAL: Bool {
+    private var isSureOfItsWAL: Bool {
         postgres.wasPrimary || document?.members.contains { $0.id != me && $0.kind == .data } == false
     }
 
@@ -80,7 +83,7 @@ extension Node {
     /// Whether Postgres was found running, and open to clients, as the primary of an earlier term. Postgres
     /// keeps accepting writes until the guard's deadline, while the agent tries to resume the primary role in
     /// a new term.
-    var writesSinceBefore: Bool {
+    var writesUnderPreviousEpoch: Bool {
         guard let guardReport = fence.report, let epoch = guardReport.epoch, isPrimaryOnRecord,
             hasOpenLineage,
             !isOverthrown, mayAdmitClients, !isDataSetAside,

@@ -36,7 +36,7 @@ extension Rule {
             node.isLeader && node.isPrimaryOnRecord && node.view.primary?.epoch == node.raft.term
                 && (node.fence.report?.highestDisarmed ?? 0) >= node.raft.term && node.fence.armedEpoch == nil
                 && !node.switchover.isRunning
-                && !(node.fence.isAlive && node.postgres.state != .standby)
+                && !(node.fence.isPostgresAlive && node.postgres.state != .standby)
         },
         action: { node in
             .release(
@@ -50,7 +50,7 @@ extension Rule {
         why: "Before Postgres restarts, all proxies must pause clients. Otherwise clients could read "
             + "commits that no standby has.",
         applies: { node in
-            node.holdsPrimacy && node.postgres.state == .stopped && !node.switchover.isRunning
+            node.isCurrentPrimary && node.postgres.state == .stopped && !node.switchover.isRunning
                 && !node.unwarnedProxies.isEmpty
         },
         action: { node in
@@ -62,7 +62,8 @@ extension Rule {
         name: "start-primary",
         why: "This member is the primary and matriarch-guard is active, so the agent starts Postgres.",
         applies: { node in
-            node.holdsPrimacy && node.postgres.state == .stopped && node.fence.armedEpoch == node.raft.term
+            node.isCurrentPrimary && node.postgres.state == .stopped
+                && node.fence.armedEpoch == node.raft.term
                 && !node.switchover.isRunning && node.postgres.report?.unusable == nil
                 && node.startObstacle == nil
                 && node.mayTry(.startPrimary)
@@ -77,7 +78,7 @@ extension Rule {
         why:
             "A standby finished replaying its WAL while the primary is still in crash recovery, so the "
             + "standby takes over.",
-        applies: { $0.isOutrunInRecovery },
+        applies: { $0.isStandbyFasterThanRecovery },
         action: { node in
             let successor = node.restartCandidate?.name ?? "a standby"
             let reason = "the primary is still in crash recovery, and \(successor) can take over sooner"
@@ -92,7 +93,7 @@ extension Rule {
             "The postmaster has died. The agent kills the remaining backends, so that the failover need "
             + "not wait for them.",
         applies: { node in
-            node.fence.isAlive && node.fence.report?.wasKilled == true && node.holdsPrimacy
+            node.fence.isPostgresAlive && node.fence.report?.wasKilled == true && node.isCurrentPrimary
                 && node.jobs.foreground == nil && !node.switchover.isRunning && node.canBeSucceeded
         },
         action: { _ in
@@ -104,7 +105,7 @@ extension Rule {
         name: "await-primary",
         why: "Postgres must finish starting, crash recovery included, before it accepts writes.",
         remedy: "read the server log on that member: it shows the recovery's progress or its error",
-        applies: { $0.holdsPrimacy && !$0.switchover.isRunning && $0.postgres.state != .primary },
+        applies: { $0.isCurrentPrimary && !$0.switchover.isRunning && $0.postgres.state != .primary },
         action: { node in
             .wait(
                 node.postgres.report?.unusable ?? node.hang ?? node.startObstacle ?? node.jobs.failureText
@@ -155,13 +156,13 @@ extension Rule {
             "wait, because the agent retries by itself. Act only if the reason is a Postgres error "
             + "(connect with psql to the leader's postgres_port and fix it) or missing standbys "
             + "(bring them back)",
-        applies: { $0.holdsPrimacy }, action: { _ in .wait(nil) })
+        applies: { $0.isCurrentPrimary }, action: { _ in .wait(nil) })
 }
 
 extension Node {
     /// The number of consecutive starts of Postgres that may fail to open the primary to clients. After that
     /// many, another member should become the primary.
-    static let restartLimit = 2
+    private static let restartLimit = 2
 
     /// Whether the new primary may have to wait for a member that needs pg_rewind before it can accept
     /// clients.
@@ -176,14 +177,14 @@ extension Node {
         let opensWithoutRewind =
             document.leastAcknowledgements == 0 && now - leadership.startedAt < settings.syncDrop * 10
             && document.durability.target.members.contains {
-                $0 != me && $0 != formerPrimary && isReachable($0)
+                $0 != me && $0 != document.formerPrimary && isReachable($0)
             }
         return !opensWithoutRewind
             && peers.reports.contains { heard in
                 guard heard.member != me, isReachable(heard.member), heard.report.endInFiles == nil else {
                     return false
                 }
-                let standing = heard.report.position.flatMap { document.standing(of: $0) }
+                let standing = heard.report.position.flatMap { document.historyRelation(of: $0) }
                 return heard.report.dataState == .rewinding || standing == .diverged || standing == .unknown
             }
     }
@@ -206,24 +207,24 @@ extension Node {
     /// Whether the local primary is still in crash recovery while a standby is ready to take over. Crash
     /// recovery and the standbys' replay run at the same time, and whichever finishes first serves as the
     /// primary.
-    fileprivate var isOutrunInRecovery: Bool {
-        guard postgres.state == .starting, holdsPrimacy, fence.armedEpoch == raft.term,
+    fileprivate var isStandbyFasterThanRecovery: Bool {
+        guard postgres.state == .starting, isCurrentPrimary, fence.armedEpoch == raft.term,
             let run = leadership?.primary,
-            run.restarts > 0, !run.isStoppedOnPurpose, !isStopping, !hasMetLoop
+            run.restarts > 0, !run.isStoppedOnPurpose, !isStopping, !isInFailoverLoop
         else { return false }
         // If Postgres did not die in this term, the last primary is being started again after an election. It
         // is not abandoned before its start operation has ended.
         let hasHadItsTurn =
             jobs.foreground.map { $0.order.kind == .startPrimary && run.diedAt != nil } ?? true
-        return hasHadItsTurn && canBeSucceeded && restartCandidate.map(wasAskedInVain) == false
+        return hasHadItsTurn && canBeSucceeded && restartCandidate.map(wasRecentlyOfferedLeadership) == false
     }
 
     /// Whether this member should give up the primary role, because its Postgres has not come back and
     /// another member may do better.
-    var mustLetGo: Bool {
+    var mustGiveUpPrimaryRole: Bool {
         guard let run = leadership?.primary, jobs.foreground == nil else { return false }
         if run.isStoppedOnPurpose, run.restarts == 0 { return false }
-        if run.diedAt != nil, !fence.isAlive, !breaksLoop, canBeSucceeded { return true }
+        if run.diedAt != nil, !fence.isPostgresAlive, !breaksLoop, canBeSucceeded { return true }
         // In a crash loop that a failover would not cure, Postgres is restarted after every crash, so only
         // starts that fail count towards the limit.
         let attempts = breaksLoop ? jobs.failureCount(of: .startPrimary) : run.restarts

@@ -8,7 +8,7 @@ extension Rule {
         name: "record-on-its-way",
         why: "The agent writes its next step to the state file before it takes that step.",
         applies: { !$0.store.ledger.isDataDurable && !($0.isStopping && $0.store.isUnwritable) },
-        action: { .wait($0.store.unwrittenReason ?? "the agent is writing its state file") })
+        action: { .wait($0.store.stateWriteFailureReason ?? "the agent is writing its state file") })
 }
 
 extension Node {
@@ -23,7 +23,8 @@ extension Node {
         // peers would no longer detect the restore.
         state.sequence = rollback.isRolledBack ? store.ledger.began : store.ledger.sequence
         state.witnesses = rollback.seen
-        (state.origin, state.binding) = (store.origin, storedBinding)
+        state.origin = store.origin
+        state.binding = storedBinding
         state.duplicateOf = duplicates.original
         return state
     }
@@ -33,10 +34,10 @@ extension Node {
         emit(.persist(durable, issued))
     }
 
-    mutating func settle(_ token: NodeToken) {
+    mutating func handleStateWritten(_ token: NodeToken) {
         let (free, covered) = store.persisted(token)
         for effect in free { emit(effect) }
-        if let covered { drive(.persisted(covered)) }
+        if let covered { stepRaft(.persisted(covered)) }
     }
 
     /// Sends a message as soon as all writes of the state file requested so far are on disk, which may be
@@ -45,7 +46,7 @@ extension Node {
         if store.ledger.isClean { emit(effect) } else { store.hold(effect) }
     }
 
-    mutating func write(_ record: DataRecord) {
+    mutating func write(_ record: LocalDataRecord) {
         if let token = store.replace(record) { emit(.persist(durable, token)) }
     }
 }

@@ -3,18 +3,18 @@ import Consensus
 /// Holds the member's record of the state of its data directory, and tracks which writes of the agent's state
 /// file have reached the disk.
 struct StateStore: Sendable {
-    private(set) var data: DataRecord
-    private(set) var ledger: Ledger
+    private(set) var data: LocalDataRecord
+    private(set) var ledger: PendingStateWrites
     /// The cluster that this node belonged to before it discarded its state and started as a new instance;
     /// nil if the node has never done so.
-    let origin: Belonging?
+    let origin: FormerMembership?
     /// The error that prevents writing the state file, and the time of the first failure; nil while writes
     /// succeed.
     private(set) var writeFailure: (error: String, since: Instant)?
 
     init(_ durable: DurableState) {
         data = durable.data
-        ledger = Ledger(began: durable.sequence)
+        ledger = PendingStateWrites(began: durable.sequence)
         origin = durable.origin
     }
 
@@ -22,7 +22,7 @@ struct StateStore: Sendable {
 
     /// Replaces the record of the data directory's state. Returns the token for the write of the state file
     /// that the caller must now request, or nil if the record is unchanged.
-    mutating func replace(_ record: DataRecord) -> NodeToken? {
+    mutating func replace(_ record: LocalDataRecord) -> NodeToken? {
         guard record != data else { return nil }
         data = record
         return ledger.issue(raft: nil, data: true)

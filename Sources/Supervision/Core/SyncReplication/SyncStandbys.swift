@@ -17,7 +17,9 @@ extension Rule {
     static let settleDurability = Rule(
         name: "settle-durability",
         why: "The new synchronous standbys have every acknowledged write, so they replace the old set.",
-        applies: { $0.mayChangeDurability && $0.document?.durability.isJoint == true && $0.isSecured },
+        applies: {
+            $0.mayChangeDurability && $0.document?.durability.isJoint == true && $0.isSyncQuorumConfirmed
+        },
         action: { node in
             guard let document = node.document else { return .wait(nil) }
             return .propose(document.settlingDurability(), "")
@@ -45,7 +47,7 @@ extension Rule {
 extension Node {
     /// Whether this member is the running primary and has to maintain a synchronous set. That is the case in
     /// every mode but `off`, including `auto`, which is about to become synchronous.
-    var keepsSyncStandbys: Bool {
+    private var keepsSyncStandbys: Bool {
         guard writesAsPrimary, let durability = document?.durability else { return false }
         return durability.mode != .off
     }
@@ -53,7 +55,7 @@ extension Node {
     /// Whether the newest synchronous set protects all data on this primary. Every session and walsender must
     /// use that set, and enough of its standbys must have all WAL that was written before the set took
     /// effect. Only then may clients read that data, and only then may an older set be dropped.
-    var isSecured: Bool {
+    var isSyncQuorumConfirmed: Bool {
         guard let securedAt = postgres.securedAt, let document, let wanted = view.asPrimary,
             postgres.applied?.isPrimary == true,
             postgres.applied?.synchronousStandbys == wanted.synchronousStandbys
@@ -63,7 +65,7 @@ extension Node {
     }
 
     /// Returns how many standbys of `syncSet` have flushed the WAL up to `lsn`.
-    private func holders(of syncSet: Durability.SyncSet, from lsn: LSN) -> Int {
+    private func holders(of syncSet: SyncQuorum.SyncSet, from lsn: LSN) -> Int {
         syncSet.members.count { member in
             member != me && (progress(of: member)?.flushed).map { $0 >= lsn } ?? false
         }
@@ -135,7 +137,7 @@ extension Node {
         guard isReachable(member), isConnected(member), let flushed = progress(of: member)?.flushed,
             let mine = postgres.report?.position, peers.report(of: member)?.report.unfitForQuorum == nil
         else { return false }
-        return flushed.behind(mine.lsn) <= Durability.readyLag
+        return flushed.behind(mine.lsn) <= SyncQuorum.readyLag
     }
 
     /// Whether the primary region has three members with valid data, which is the condition on which mode
@@ -150,7 +152,7 @@ extension Node {
 
     /// The synchronous set that suits the current state of the members; nil when the set should not be
     /// changed now.
-    var desiredDurability: Durability.SyncSet? {
+    var desiredDurability: SyncQuorum.SyncSet? {
         guard keepsSyncStandbys, let document, !document.durability.isJoint else { return nil }
         let durability = document.durability
         let dropsSilent = durability.mode != .quorumStrict && isDropDue
@@ -205,7 +207,7 @@ extension Node {
     ///
     /// That never happens while this member is not a voter. After a failure this member could not be elected,
     /// and no other member could be promoted, so the cluster would have no primary.
-    var mustCollapse: Bool {
+    fileprivate var mustCollapse: Bool {
         guard keepsSyncStandbys, let document, document.voters.current.contains(me),
             document.voters.next?.contains(me) ?? true
         else { return false }
@@ -220,16 +222,18 @@ extension Node {
     /// Whether this member may propose a change of the synchronous set now. Only the running primary of the
     /// current term may do so, because only that primary knows which commits it has acknowledged. The set no
     /// longer changes once a switchover has closed the primary to clients.
-    var mayChangeDurability: Bool {
+    fileprivate var mayChangeDurability: Bool {
         writesAsPrimary && raft.canPropose && !switchover.isClosed
     }
 
     /// Whether Postgres should be polled more often than usual, because the agent's next decision waits for
     /// the synchronous standbys to acknowledge WAL.
-    public var wantsCloseLook: Bool { keepsSyncStandbys && postgres.securedAt != nil && !isSecured }
+    public var wantsFrequentPolling: Bool {
+        keepsSyncStandbys && postgres.securedAt != nil && !isSyncQuorumConfirmed
+    }
 }
 
-extension Durability {
+extension SyncQuorum {
     /// The maximum lag, in bytes of WAL, with which a standby may join the synchronous set. Commits would
     /// have to wait until a standby with more lag had caught up.
     static let readyLag: UInt64 = 16 << 20

@@ -8,7 +8,7 @@ public import Consensus
 /// asking the other members again.
 public struct ClockAgreement: Sendable {
     /// The result of comparing the local wall clock with the other members' clocks.
-    public enum Verdict: Hashable, Sendable {
+    public enum ClockVerdict: Hashable, Sendable {
         case agreed
         /// The clock can't be judged yet. Either no majority of the voters has answered, or this member was
         /// alone at the last comparison and its clock has been set since.
@@ -53,7 +53,7 @@ public struct ClockAgreement: Sendable {
 
     /// Returns whether the local clock, whose current offset is `own`, can be trusted. If there is only one
     /// other clock and the two disagree, the result is `disputed`, because nobody knows which clock is right.
-    public func verdict(on own: Int64) -> Verdict {
+    public func verdict(on own: Int64) -> ClockVerdict {
         guard let others else { return .unknown }
         if others.isEmpty, !Self.agree(own, believed) {
             return steppedAt == nil ? .unknown : .stepped(by: own - believed)

@@ -5,7 +5,7 @@ import Consensus
 // When the WAL disk has room for fewer than `scarceSegments` segments, an alarm is raised. Below
 // `leastSegments`, `startObstacle` is set: Postgres is not started (rule `await-disk`), and the member is
 // unfit to be the Raft leader. If a primary's Postgres has stopped on such a disk, the ordinary rules perform
-// the failover. `mustLetGo` makes the member give up the primary role, `disarm-the-dead` withdraws the
+// the failover. `mustGiveUpPrimaryRole` makes the member give up the primary role, `disarm-the-dead` withdraws the
 // permission to run Postgres as the primary, and `spent-epoch` hands the leadership to the best candidate.
 //
 // When the agent's state file can't be written, everything that depends on the write keeps waiting (protocol:
@@ -51,9 +51,11 @@ extension Rule {
         name: "unwritten-handover",
         why: "The agent can't write to its state directory, so it switches the primary over to another "
             + "member as a precaution.",
-        applies: { $0.unwrittenTarget != nil },
+        applies: { $0.stateWriteFailureSuccessor != nil },
         action: { node in
-            guard let target = node.unwrittenTarget, var document = node.document else { return .wait(nil) }
+            guard let target = node.stateWriteFailureSuccessor, var document = node.document else {
+                return .wait(nil)
+            }
             document.switchover = SwitchoverIntent(
                 target: target, from: node.me, term: node.raft.term, reason: "unwritten")
             return .offerSwitchover(
@@ -69,7 +71,7 @@ extension Rule {
         },
         action: { node in
             let isFull = node.health.hasFullDisk && node.storageHang == nil && !node.isPrimaryOnRecord
-            return .wait(node.startObstacle.map { isFull ? $0 + FullStandby.fullDiskAdvice : $0 })
+            return .wait(node.startObstacle.map { isFull ? $0 + FullDiskCloneState.fullDiskAdvice : $0 })
         })
 }
 
@@ -80,7 +82,7 @@ extension Node {
 
     /// A message that explains why Postgres is not started. It gives the free and the required space on the
     /// WAL disk, or says that the disk has no free inodes.
-    var walSpace: String {
+    private var walSpace: String {
         if let disk = health.report?.disk, disk.lacksInodes {
             return
                 "the disk of \(disk.path) has no free inodes; Postgres is not started until files are removed"
@@ -102,13 +104,13 @@ extension Node {
 
     /// How long writes to the state file must fail before the primary switches over. The delay keeps a
     /// briefly full disk from causing a switchover.
-    static let unwrittenTimeout = Duration.seconds(5)
+    private static let unwrittenTimeout = Duration.seconds(5)
     /// The minimum time between two attempts to switch over because the state file can't be written.
-    static let unwrittenRetry = Duration.seconds(60)
+    private static let unwrittenRetry = Duration.seconds(60)
 
     /// The member to which this primary should switch over because its state file can't be written. It is nil
     /// if no such switchover is due or possible.
-    var unwrittenTarget: MemberID? {
+    fileprivate var stateWriteFailureSuccessor: MemberID? {
         guard let since = store.writeFailure?.since, now - since >= Node.unwrittenTimeout,
             switchover.offeredAt.map({ now - $0 >= Node.unwrittenRetry }) ?? true,
             mayOfferSwitchover, othersAreMajority
@@ -127,5 +129,7 @@ extension Node {
 extension StateStore {
     /// The reason why the agent's state file can't be written, or nil if it can. The reason is shown by
     /// `matriarch status`, and is considered when a leader is chosen.
-    var unwrittenReason: String? { writeFailure.map { "its state file can't be written: \($0.error)" } }
+    var stateWriteFailureReason: String? {
+        writeFailure.map { "its state file can't be written: \($0.error)" }
+    }
 }

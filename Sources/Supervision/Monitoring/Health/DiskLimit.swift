@@ -19,7 +19,8 @@ extension Rule {
         name: "make-room",
         why: "A disk is filling: the agent frees the space that it can, and finds out what is growing.",
         applies: { node in
-            node.space.isRoundDue(endsWriters: node.endsWriters, at: node.now) && node.jobs.checkpoint == nil
+            node.space.isRoundDue(endsWriters: node.terminatesWriters, at: node.now)
+                && node.jobs.checkpoint == nil
                 && (node.isOpen || node.postgres.isStreaming || node.isStandbyOutOfRoom)
                 && node.document?.switchover == nil
         },
@@ -27,11 +28,11 @@ extension Rule {
             let applied = node.postgres.applied
             return .order(
                 .makeRoom(
-                    RoomPlan(
+                    DiskCleanupPlan(
                         path: node.health.report?.disk?.path ?? "",
                         isDataValid: node.store.data.state == .valid,
                         checkpoints: node.forcesCheckpointForRoom,
-                        onlyWriter: node.endsWriters ? applied?.credentials.operatorRole : nil)))
+                        onlyWriter: node.terminatesWriters ? applied?.credentials.operatorRole : nil)))
         })
 
     static let limitWrites = Rule(
@@ -57,7 +58,7 @@ extension Node {
 }
 
 /// How close one member's disks are to the limit `disk_read_only_at`.
-private struct Fullness {
+private struct DiskLimitMargin {
     /// The free space on the WAL disk at which a member counts as having reached the limit, whatever its
     /// usage in percent. On a small disk, the last few percent could not hold the WAL that is written before
     /// the read-only mode takes effect.
@@ -82,7 +83,7 @@ private struct Fullness {
 extension Node {
     /// Whether the local primary is in read-only mode because of a full disk, so that applications' writing
     /// transactions must be terminated.
-    fileprivate var endsWriters: Bool { postgres.applied?.isReadOnly == true && isOpen }
+    fileprivate var terminatesWriters: Bool { postgres.applied?.isReadOnly == true && isOpen }
 
     /// Writes are allowed again when disk usage has fallen this many percentage points below the limit.
     private static let writableMargin = 5
@@ -91,8 +92,8 @@ extension Node {
     /// stop writes for the whole cluster.
     private static let sharedMargin = 15
 
-    private var ownFullness: Fullness? {
-        Fullness(
+    private var ownFullness: DiskLimitMargin? {
+        DiskLimitMargin(
             of: me, percent: health.report?.disk?.percent, walFreeBytes: health.report?.walFreeBytes,
             limit: view.diskLimit)
     }
@@ -103,12 +104,12 @@ extension Node {
     fileprivate var wantedFullDisk: FullDisk? {
         guard let document, let limit = view.diskLimit else { return nil }
         guard let own = ownFullness else { return document.fullDisk }
-        let standbys = document.members.compactMap { member -> Fullness? in
+        let standbys = document.members.compactMap { member -> DiskLimitMargin? in
             guard member.id != me, member.region == document.primaryRegion, isReachable(member.id),
                 let heard = peers.report(of: member.id)?.report, heard.dataState == .valid,
                 heard.holdsReplacedData != true
             else { return nil }
-            return Fullness(
+            return DiskLimitMargin(
                 of: member.id, percent: heard.diskPercent, walFreeBytes: heard.walFreeBytes, limit: limit)
         }
         let near = (standbys + [own]).filter { $0.margin <= Node.sharedMargin }

@@ -37,8 +37,8 @@ extension Node {
     /// The kind of fault that the local primary has now, or nil if it has none. A hung disk is ignored,
     /// because the next primary would not inherit that fault.
     private var inheritableFault: PrimaryFault.Kind? {
-        guard holdsPrimacy, !switchover.isRunning, requests.restart == nil else { return nil }
-        if fence.isAlive {
+        guard isCurrentPrimary, !switchover.isRunning, requests.restart == nil else { return nil }
+        if fence.isPostgresAlive {
             if fence.report?.wasKilled == true { return .signal }
             guard hang != nil, storageHang == nil else { return nil }
             return postgres.report?.isSuspended == true ? .signal : .hang
@@ -50,19 +50,19 @@ extension Node {
     /// Whether this member stays the primary despite its current fault, because failovers have repeatedly
     /// failed to fix the same fault.
     var breaksLoop: Bool {
-        guard hasMetLoop, let kind = inheritableFault, kind != .signal else { return false }
+        guard isInFailoverLoop, let kind = inheritableFault, kind != .signal else { return false }
         return health.primaryFault?.kind == kind.rawValue
     }
 
     /// Whether this primary's recorded fault has occurred on `loopLength` consecutive primaries.
-    var hasMetLoop: Bool {
+    var isInFailoverLoop: Bool {
         leadership?.primary.lastFaultAt != nil && health.primaryFault?.count ?? 0 >= Node.loopLength
     }
 
     /// The description of the failover loop for `matriarch status` and for the alarm, or nil while there is
     /// no loop.
     var loopAdvice: String? {
-        guard hasMetLoop, let primaryFault = health.primaryFault else { return nil }
+        guard isInFailoverLoop, let primaryFault = health.primaryFault else { return nil }
         if primaryFault.kind == PrimaryFault.Kind.signal.rawValue {
             return "the postmaster was killed or stopped by a signal on \(primaryFault.count) "
                 + "primaries in a row, most recently on this member. Possible senders are the kernel "
@@ -89,10 +89,10 @@ extension Node {
         health.primaryFailed(PrimaryFault(kind: kind.rawValue, timeline: lineage.timeline, count: before + 1))
         // The alarm is raised right away, because the agent's next decision may give up the primary role, and
         // the loop would then no longer be detected.
-        if hasMetLoop { watchProblems() }
+        if isInFailoverLoop { watchProblems() }
     }
 
-    private func faultsBefore(_ lineage: Lineage, of kind: PrimaryFault.Kind) -> Int {
+    private func faultsBefore(_ lineage: TimelineRecord, of kind: PrimaryFault.Kind) -> Int {
         guard let parent = lineage.parent.flatMap({ document?.lineage($0) }),
             let fault = peers.report(of: parent.member)?.report.primaryFault,
             fault.timeline == parent.timeline, fault.kind == kind.rawValue
@@ -102,7 +102,9 @@ extension Node {
 
     private mutating func forgetFault() {
         guard health.primaryFault != nil, isOpen else { return }
-        if hasMetLoop, let last = leadership?.primary.lastFaultAt, now - last < Node.probation { return }
+        if isInFailoverLoop, let last = leadership?.primary.lastFaultAt, now - last < Node.probation {
+            return
+        }
         health.primaryRecovered()
         leadership?.primary.faultOver()
     }

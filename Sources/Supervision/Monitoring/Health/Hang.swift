@@ -6,7 +6,7 @@ extension Rule {
     static let hungFence = Rule(
         name: "hung-fence",
         why: "A hung primary is killed, so that another member can take over.",
-        applies: { $0.mustLeaveHung },
+        applies: { $0.mustKillHungPrimary },
         action: { node in
             let successor = node.hangSuccessor?.name ?? "another member"
             return .kill("\(node.hang ?? "it hangs"); \(successor) takes over")
@@ -33,7 +33,7 @@ extension Node {
     /// The reason why the local Postgres is considered hung. It is nil if Postgres works, is merely slow, or
     /// is not running.
     var hang: String? {
-        guard fence.isAlive, suspendedUntil == nil else { return nil }
+        guard fence.isPostgresAlive, suspendedUntil == nil else { return nil }
         if let hang = storageHang ?? damage { return hang }
         // Postgres is reported as unresponsive only after a poll has already waited for half of the default
         // `hang_timeout`. So this code waits only for the amount by which the configured timeout exceeds the
@@ -55,7 +55,7 @@ extension Node {
     /// A message about the missing or corrupt files because of which the local Postgres refuses all new
     /// sessions. It is nil if no such damage was detected.
     var damage: String? {
-        guard fence.isAlive, let error = freshHealth?.damage else { return nil }
+        guard fence.isPostgresAlive, let error = freshHealth?.damage else { return nil }
         return "files of its data directory are missing or corrupt: \(error)"
     }
 
@@ -70,8 +70,8 @@ extension Node {
 
     /// The serious error that explains this member's other symptoms, as shown by `matriarch status`. It is
     /// nil if there is no such error.
-    var graveError: String? {
-        let failure = store.unwrittenReason ?? postgresFailure ?? hang ?? unkillable
+    var seriousError: String? {
+        let failure = store.stateWriteFailureReason ?? postgresFailure ?? hang ?? unkillable
         guard let loopAdvice else { return failure }
         return failure.map { "\($0); \(loopAdvice)" } ?? loopAdvice
     }
@@ -86,17 +86,19 @@ extension Node {
 
     /// Whether the health probes should run, which is the case while the local Postgres is running and
     /// belongs to this cluster.
-    public var wantsHealthProbes: Bool { fence.isAlive && foreignSystem == nil }
+    public var wantsHealthProbes: Bool { fence.isPostgresAlive && foreignSystem == nil }
 
     mutating func watchHealth() {
-        let isUnasked = fence.isAlive && postgres.report?.isStopping == true && jobs.foreground?.order.kind != .stop
+        let isUnasked =
+            fence.isPostgresAlive && postgres.report?.isStopping == true
+            && jobs.foreground?.order.kind != .stop
         health.observe(isStoppingUnasked: isUnasked, at: now)
         health.observe(isUnresponsive: postgres.state == .unresponsive, at: now)
     }
 
     /// Whether Postgres is stuck in a shutdown that the agent did not request. If such a shutdown lasts
     /// longer than `HealthReport.timeout`, Postgres is assumed to be waiting for clients to disconnect.
-    var isHalfStopped: Bool {
+    fileprivate var isHalfStopped: Bool {
         health.unaskedStopSince.map { now - $0 >= HealthReport.timeout } ?? false
     }
 
@@ -107,14 +109,14 @@ extension Node {
 extension Node {
     /// Whether the local primary is hung and must be killed, because another member is able and allowed to
     /// take over.
-    var mustLeaveHung: Bool {
-        holdsPrimacy && fence.armedEpoch == raft.term && hang != nil && !switchover.isClosed
+    fileprivate var mustKillHungPrimary: Bool {
+        isCurrentPrimary && fence.armedEpoch == raft.term && hang != nil && !switchover.isClosed
             && jobs.foreground?.order.kind != .stop && hangSuccessor != nil
     }
 
     /// The member that would take over if the local primary hangs, or nil if no member is able and allowed to
     /// take over.
-    var hangSuccessor: MemberID? {
+    fileprivate var hangSuccessor: MemberID? {
         guard let document, document.durability.isQuorum || settings.hangFailover, !breaksLoop else {
             return nil
         }

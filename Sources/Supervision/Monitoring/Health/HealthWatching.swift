@@ -21,7 +21,7 @@ extension Node {
     /// Records whether this standby follows a running primary but receives no WAL. The standby must detect
     /// this itself, because no other member can see that a wrong password or the primary's pg_hba.conf blocks
     /// its connection.
-    mutating func watchStream() {
+    private mutating func watchStream() {
         let isMissed =
             postgres.state == .standby && postgres.followed != nil && !isHeldFrozen && hasPrimaryBeacon
             && (freshBeacon?.opened == true || view.followsSource && !isLeader)

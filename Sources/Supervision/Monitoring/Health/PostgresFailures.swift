@@ -11,7 +11,7 @@ extension Node {
     }
 
     /// The reason why this standby does not yet know the LSN at which its WAL ends.
-    var unsettledReason: String {
+    var unknownWALEndReason: String {
         postgres.report?.error.map { "the agent can't query Postgres: \($0)" }
             ?? replay.replayText ?? "local WAL is being replayed"
     }
@@ -20,13 +20,13 @@ extension Node {
     /// works or is making progress.
     var postgresFailure: String? {
         guard store.data.state == .valid || store.data.state == .joining else { return nil }
-        if jobs.failureCount(of: .startStandby) >= Jobs.startAttempts {
+        if jobs.failureCount(of: .startStandby) >= PostgresJobs.startAttempts {
             return "Postgres does not start: \(jobs.failure(of: .startStandby)?.reason ?? "")\(reinitAdvice)"
         }
         if let damage { return damage + reinitAdvice }
         guard let stall = health.stalledStart,
-            now - stall.since >= Health.StalledStart.timeout
-                || jobs.failureCount(of: .freeze) >= Jobs.startAttempts
+            now - stall.since >= PostgresHealthState.StalledStart.timeout
+                || jobs.failureCount(of: .freeze) >= PostgresJobs.startAttempts
         else { return nil }
         let why = (postgres.report?.error ?? jobs.failureText).map { " (\($0))" } ?? ""
         return "Postgres accepts no connections and WAL replay makes no progress\(why)\(reinitAdvice)"
@@ -54,7 +54,7 @@ extension Node {
     }
 }
 
-extension LocalPostgres {
+extension LocalPostgresState {
     /// A message about new cluster-wide settings with which Postgres failed to start, or nil if there are no
     /// such settings.
     var settingsRefusal: String? {
@@ -66,7 +66,7 @@ extension LocalPostgres {
     }
 }
 
-extension Jobs {
+extension PostgresJobs {
     /// The number of failed attempts to start Postgres after which the failure is reported to the operator. A
     /// single attempt may fail for a temporary reason, such as a lack of memory.
     static let startAttempts = 3

@@ -9,7 +9,7 @@ extension Node {
 
     /// The running jobs whose duration grows with the amount of data: clones, rewinds, WAL fetches, upgrade
     /// steps and shutdowns without a time limit. Jobs that are merely waiting are left out.
-    private var slowJobs: [Job] {
+    private var slowJobs: [PostgresJob] {
         if jobs.foreground == nil, jobs[.upgrade] == nil { return [] }
         return [jobs.foreground, jobs[.upgrade]].compactMap { $0 }.filter { job in
             switch job.order {
@@ -19,7 +19,9 @@ extension Node {
         }
     }
 
-    private func standsStill(_ job: Job) -> Bool { now - (job.progressedAt ?? job.since) >= Node.standstill }
+    private func isJobStalled(_ job: PostgresJob) -> Bool {
+        now - (job.progressedAt ?? job.since) >= Node.standstill
+    }
 
     /// Whether this member is busy with a long operation that is expected to finish. A command that waits for
     /// the member does not time out while this is true.
@@ -27,12 +29,12 @@ extension Node {
         isWorkingOffBacklog || switchover.run?.isClosed == false || sessionMove?.isPreparing == true
             || requests.restart?.phase == .checkpointing && jobs.checkpoint != nil
             || slowJobs.contains {
-                !standsStill($0) && ($0.progress != nil || jobs.failure(of: $0.order.kind) == nil)
+                !isJobStalled($0) && ($0.progress != nil || jobs.failure(of: $0.order.kind) == nil)
             }
     }
 
     func stalledWork() -> String? {
-        slowJobs.first { standsStill($0) }.map { job in
+        slowJobs.first { isJobStalled($0) }.map { job in
             "this member is \(job.order.kind.activity), but has made no progress for "
                 + "\(Node.standstill.roughly)"
                 + (job.progress.map { ": \($0)" } ?? "")

@@ -12,7 +12,7 @@ extension Node {
         else {
             return nil
         }
-        return clientBar == nil ? min(deadline, passed + WriteCheck.validity) : nil
+        return clientBlockingFault == nil ? min(deadline, passed + WriteProbeState.validity) : nil
     }
 
     /// Whether the local primary accepts clients, so that the agent should check with test writes that
@@ -21,7 +21,7 @@ extension Node {
 
     /// Whether a restarted agent has found its primary still accepting clients under the lease of the
     /// previous agent process, and has not yet taken that primary over in a new Raft term.
-    var isResuming: Bool { writesSinceBefore && postgres.state == .primary && !postgres.wasPrimary }
+    var isResuming: Bool { writesUnderPreviousEpoch && postgres.state == .primary && !postgres.wasPrimary }
 
     /// Whether the agent has only just started and is still waiting for its first probe results. A health
     /// check would fail during this time even if nothing is wrong.
@@ -36,9 +36,9 @@ extension Node {
 
     /// The reason why the local primary is not writable although it should be accepting clients. It is nil if
     /// the primary is writable, or if this member is not serving as the primary.
-    var writesStandStill: String? {
+    var notWritableReason: String? {
         guard isOpen, !isWritable else { return nil }
-        if let clientBar { return clientBar.reason }
+        if let clientBlockingFault { return clientBlockingFault.reason }
         if let failure = health.writes.failure {
             return "the agent's test write to Postgres failed: \(failure)"
         }
@@ -50,12 +50,12 @@ extension Node {
             + "hung disk, or synchronous standbys that do not acknowledge commits"
     }
 
-    mutating func watchWrites() { if !wantsWriteProbe { health.writes = WriteCheck() } }
+    mutating func watchWrites() { if !wantsWriteProbe { health.writes = WriteProbeState() } }
 
     var stuckWrites: Problem? {
         guard let opened = leadership?.primary.openedAt,
-            now - (health.writes.passed ?? opened) > WriteCheck.validity, clientBar == nil,
-            let cause = writesStandStill
+            now - (health.writes.passed ?? opened) > WriteProbeState.validity, clientBlockingFault == nil,
+            let cause = notWritableReason
         else { return nil }
         let problem = Problem.alarm(
             .writesStuck, of: me.name, "\(me): \(cause)",

@@ -6,9 +6,9 @@ import Consensus
 extension Node {
     /// Adopts the cluster-wide alarms in a received message if they are newer than this agent's. If the
     /// sender's alarms are out of date, sends this agent's list to the sender.
-    mutating func compareAlarms(in heard: Envelope, with member: MemberID) {
+    mutating func compareAlarms(in heard: PeerMessage, with member: MemberID) {
         guard let newer = alarms.heard(heard, at: now) else { return }
-        var envelope = Envelope(cluster: clusterID, body: .news)
+        var envelope = PeerMessage(cluster: clusterID, body: .news)
         envelope.alarms = newer
         emit(.send(envelope, to: .member(member)))
     }
@@ -17,10 +17,11 @@ extension Node {
     /// lost the file in which those alarms were saved. This must be called before the `new` report replaces
     /// the sender's previous report.
     mutating func remind(_ sender: Sender, whoReports new: MemberReport) {
-        guard let last = peers.report(of: sender.member), last.nonce != sender.nonce, let keys = last.report.raised,
+        guard let last = peers.report(of: sender.member), last.nonce != sender.nonce,
+            let keys = last.report.raised,
             keys != new.raised
         else { return }
-        var envelope = Envelope(cluster: clusterID, body: .news)
+        var envelope = PeerMessage(cluster: clusterID, body: .news)
         envelope.formerAlarms = keys
         // The message is sent over both connections between the two agents, because only one of them may be
         // established so far.

@@ -24,11 +24,11 @@ extension Node {
     private static let reportLimit = 8
 
     public var alarmRevision: Int { alarms.revision }
-    public var alarmMemory: AlarmMemory { alarms.memory(isStopping: isStopping, at: now) }
+    public var alarmMemory: PersistedAlarms { alarms.memory(isStopping: isStopping, at: now) }
 
     /// Restores the alarm state that the previous agent process saved. This must be called before the node
     /// handles its first event.
-    public mutating func inherit(_ memory: AlarmMemory) { alarms.inherit(memory, at: now) }
+    public mutating func inherit(_ memory: PersistedAlarms) { alarms.inherit(memory, at: now) }
 
     /// Records a problem that the daemon has detected on this member, and keeps it until `end`. Passing nil
     /// as `problem` clears the earlier problem of that `kind`.
@@ -46,7 +46,8 @@ extension Node {
     func problems(in status: StatusReport) -> [Problem] {
         let found = found(in: status).map(dated)
         let held = alarms.raised.filter { raised in
-            isInCluster && !found.contains { $0.key == raised.problem.key } && !status.hasBack(raised.problem)
+            isInCluster && !found.contains { $0.key == raised.problem.key }
+                && !status.showsRecovery(raised.problem)
         }
         return (found + held.map { $0.problem.aged(from: $0.since, to: now) }).folded()
     }
@@ -64,7 +65,7 @@ extension Node {
             let faults = member == me ? readiness.verdict : peers.report(of: member)?.report.notReady ?? []
             if faults.contains(where: { $0.barsClients == true }) {
                 problem.delay = .zero
-            } else if found.stage == nil, Readiness.isRepairable(faults) {
+            } else if found.stage == nil, ReadinessState.isRepairable(faults) {
                 return found.routine(for: Node.repairTime)
             }
         } else if found.isOf(.memberStopped), let since = alarms.entry(found.key)?.since,
@@ -114,18 +115,18 @@ extension Node {
     /// whose delay has passed. This is called after each event that the node handles.
     mutating func watchProblems() {
         let local = localProblems
-        guard alarms.takeTurnToSurvey(local: local, at: now) else { return }
+        guard alarms.beginSurveyIfDue(local: local, at: now) else { return }
         alarms.report(local + (durabilityProblem.map { [$0] } ?? []) + vacuumProblems)
-        let status = unjudgedStatus(at: now)
+        let status = statusWithoutProblems(at: now)
         let found = found(in: status)
-        alarms.surveyed(found, speaks: speaksForCluster(status), isInService: status.isInService, at: now)
+        alarms.surveyed(found, speaks: ownsSharedAlarms(status), isInService: status.isInService, at: now)
         if isStopping, now - (requests.stoppingSince ?? now) < Node.stoppingTime { return }
-        for raised in alarms.raised where isMine(raised.problem) {
+        for raised in alarms.raised where isResponsibleForAlarm(raised.problem) {
             if found.contains(where: { $0.key == raised.problem.key }) { continue }
             if isOver(raised, status) { recordEnd(of: raised) }
         }
         let due = found.filter { problem in
-            alarms.hasLasted(problem, at: now) && isMine(problem) && mayBegin(problem, status)
+            alarms.hasLasted(problem, at: now) && isResponsibleForAlarm(problem) && mayBegin(problem, status)
                 && alarms.entry(problem.key).map { $0.problem.stage != problem.stage } ?? true
         }
         guard !due.isEmpty else { return }
@@ -146,7 +147,7 @@ extension Node {
     /// Returns whether this member is responsible for the cluster-wide alarms. Normally the Raft leader is
     /// responsible. Without a leader, the first reachable voter is, provided that it can reach a majority of
     /// the voters.
-    private func speaksForCluster(_ status: StatusReport) -> Bool {
+    private func ownsSharedAlarms(_ status: StatusReport) -> Bool {
         guard status.leader == nil else { return isLeader }
         return status.firstVoterHeard == me.name && hearsMajority
     }
@@ -156,7 +157,7 @@ extension Node {
     /// Returns whether this member is the one that raises and clears the alarm for `problem`. A member that
     /// has just become responsible for the cluster-wide alarms waits four heartbeats, so that it first
     /// receives the other members' status reports and active alarms.
-    private func isMine(_ problem: Problem) -> Bool {
+    private func isResponsibleForAlarm(_ problem: Problem) -> Bool {
         guard problem.isShared else {
             return problem.member == me.name
                 && (!isStopping || problem.definition?.scope == .shutdownObstacle)
@@ -174,7 +175,7 @@ extension Node {
     /// Returns whether an active alarm has really ended, given that the last search did not find its problem.
     /// The problem may still exist but be undetectable at the moment, as an archiving failure is during a
     /// failover.
-    private func isOver(_ raised: Alarms.Raised, _ status: StatusReport) -> Bool {
+    private func isOver(_ raised: AlarmTracker.RaisedAlarm, _ status: StatusReport) -> Bool {
         let definition = raised.problem.definition
         if view.followsSource, definition?.scope == .primary { return true }
         return (definition?.ends ?? .whenNotFound).isMet(self, raised, status)
@@ -190,7 +191,7 @@ extension Node {
         emit(.record(event))
     }
 
-    private mutating func recordEnd(of raised: Alarms.Raised) {
+    private mutating func recordEnd(of raised: AlarmTracker.RaisedAlarm) {
         let (problem, subject) = (raised.problem, raised.problem.member ?? "the cluster")
         alarms.end(problem, in: raft.term)
         var kind = problem.definition?.endEvent ?? .resolved
@@ -214,7 +215,7 @@ extension StatusReport {
 
     /// Returns whether this status report shows that `problem` has ended: either the problem is about an
     /// absent member that is reachable again, or it is about stuck writes and the cluster is in service.
-    fileprivate func hasBack(_ problem: Problem) -> Bool {
+    fileprivate func showsRecovery(_ problem: Problem) -> Bool {
         if problem.isOf(.writesStuck) { return isInService }
         return problem.isShared && members.contains { $0.name == problem.member && $0.reachable }
     }

@@ -5,7 +5,7 @@ import Consensus
 extension Node {
     /// On the Raft leader, records an event when the synchronous mode or the synchronous set has changed,
     /// because that changes the guarantee for acknowledged writes.
-    mutating func tellDurability() {
+    mutating func recordDurabilityChange() {
         guard isLeader, let durability = document?.durability,
             let last = syncReplication.changed(to: durability),
             durability.isQuorum, !durability.isJoint, document?.source == nil,
@@ -40,7 +40,7 @@ extension Node {
     /// The problem to report when the mode is `quorum` or `quorum_strict` but this primary has no synchronous
     /// standby; nil otherwise.
     var durabilityProblem: Problem? {
-        guard holdsPrimacy, let document, document.durability.isQuorum, document.source == nil,
+        guard isCurrentPrimary, let document, document.durability.isQuorum, document.source == nil,
             document.durability.current.acknowledgements == 0
         else { return nil }
         let others = document.members.filter {

@@ -13,7 +13,7 @@ extension Problem {
     func explains(_ other: Problem) -> Bool {
         guard let effect = other.knownKind, kind != other.kind, definition?.causes.contains(effect) == true
         else { return false }
-        if other.part == Checks.Name.vm.rawValue, effect == .checkFails { return false }
+        if other.part == HealthChecks.Name.vm.rawValue, effect == .checkFails { return false }
         if isOf(.notReady), !Self.disabling.contains(where: { $0.rawValue == part }) { return false }
         if effect == .notReady, !Self.disabling.contains(where: { $0.rawValue == other.part }) {
             return false

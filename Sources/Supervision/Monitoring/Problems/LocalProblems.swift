@@ -10,7 +10,7 @@ extension Node {
     private static let fillingDiskRemedy =
         "if WAL is held for a slot, get the slot's consumer to catch up (drop a slot only if its consumer "
         + "is gone for good). If WAL is held for the archive, fix archiving. Otherwise "
-        + Finding.fullDiskRemedy
+        + DiagnosticFinding.fullDiskRemedy
 
     /// The problems that this member currently detects on itself. This property is evaluated for every event
     /// that the agent handles, so it avoids building strings while there is no problem.
@@ -20,7 +20,7 @@ extension Node {
             if let cause { found.append(.alarm(kind, of: me.name, "\(me): \(cause)", remedy: remedy())) }
         }
         let log = "fix the reported error; for the server log, run `journalctl -u matriarch-guard` on \(me)"
-        let room = Finding.fullDiskRemedy
+        let room = DiagnosticFinding.fullDiskRemedy
         add(
             .dataUnusable, foreignSystem ?? postgres.report?.unusable,
             foreignSystem == nil
@@ -33,12 +33,14 @@ extension Node {
             "find the cause in the server log (`journalctl -u matriarch-guard`) on \(me) and on the "
                 + "former primaries")
         add(
-            .postgresHung, (hang ?? storageHang).map { holdsPrimacy ? "\($0); \(hangOutcome)" : $0 },
+            .postgresHung, (hang ?? storageHang).map { isCurrentPrimary ? "\($0); \(hangOutcome)" : $0 },
             "check the disk on \(me) (dmesg, iostat), and look for processes in state D or T")
-        let isStuck = jobs.failureCount(of: .configure) >= Jobs.startAttempts
+        let isStuck = jobs.failureCount(of: .configure) >= PostgresJobs.startAttempts
         add(.postgresFails, postgresFailure ?? failedPromotion ?? (isStuck ? openingObstacle : nil), log)
-        add(.stateUnwritten, store.unwrittenReason, "make room in state_directory, or make it writable")
-        add(.misconfigured, fence.isAlive ? health.report?.advice : nil, log)
+        add(
+            .stateUnwritten, store.stateWriteFailureReason,
+            "make room in state_directory, or make it writable")
+        add(.misconfigured, fence.isPostgresAlive ? health.report?.advice : nil, log)
         add(.settingsRefused, postgres.settingsRefusal, "matriarch config show")
         add(
             .workStalled, stalledWork(),
@@ -97,8 +99,10 @@ extension Node {
     /// specific `ProblemKind` covers. It is nil if the member works, is making progress, or is idle on
     /// purpose.
     private var idleness: Problem? {
-        guard fence.report == nil || !postgres.isStreaming && !isLeader, !view.isWitness, isInCluster, !isStopping,
-            freshBeacon?.isSource == true, !isProgressing, !isKeptBehind, !isWorkingOffDelay, !isReserve,
+        guard fence.report == nil || !postgres.isStreaming && !isLeader, !view.isWitness, isInCluster,
+            !isStopping,
+            freshBeacon?.isWALSourceReady == true, !isProgressing, !isKeptBehind, !isWorkingOffDelay,
+            !isReserve,
             view.upgrade?.phase.holdsClients != true
         else { return nil }
         let wantsClone = store.data.state == .cloning || isWALRemoved

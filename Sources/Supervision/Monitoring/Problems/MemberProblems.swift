@@ -9,7 +9,7 @@ extension StatusReport {
     /// The replication lag, in bytes, above which a standby gets a warning.
     private static let farBehind: UInt64 = 64 << 20
 
-    func problems(of member: Line) -> [Problem] {
+    func problems(of member: MemberStatus) -> [Problem] {
         guard member.reachable else { return [absence(of: member)] }
         return member.found + Problem.of(member.notReady, on: member.name) + condition(of: member)
             + [lag(of: member), unfollowedTag(of: member)].compactMap { $0 }
@@ -17,7 +17,7 @@ extension StatusReport {
 
     /// Returns the problem that describes an unreachable member, which was either lost or shut down on
     /// purpose.
-    func absence(of member: Line) -> Problem {
+    func absence(of member: MemberStatus) -> Problem {
         let name = member.name
         var problem = Problem.alarm(
             .memberLost, of: name, "\(name) is unreachable: its machine, its agent or its network is down",
@@ -37,11 +37,11 @@ extension StatusReport {
         return problem
     }
 
-    private func condition(of member: Line) -> [Problem] {
+    private func condition(of member: MemberStatus) -> [Problem] {
         let name = member.name
         var found: [Problem] = []
         func warn(_ kind: ProblemKind, part: String? = nil, _ cause: String, _ command: String) {
-            let severity: Finding.Severity = kind == .keptBehind ? .note : .warning
+            let severity: DiagnosticFinding.Severity = kind == .keptBehind ? .note : .warning
             let remedy = "matriarch \(command) \(name)"
             found.append(Problem(severity, kind, of: name, part: part, "\(name)\(cause)", remedy: remedy))
         }
@@ -53,7 +53,7 @@ extension StatusReport {
         for check in member.checks.failing {
             let lines = member.failingLines[check].map { ": \($0)" } ?? ""
             warn(.checkFails, part: check, ": check \(check) fails\(lines)", "checks")
-            if check == Supervision.Checks.Name.vm.rawValue, !lines.isEmpty {
+            if check == Supervision.HealthChecks.Name.vm.rawValue, !lines.isEmpty {
                 found[found.count - 1].remedy = "reduce the load on \(name), or enlarge the machine"
             }
         }
@@ -70,7 +70,7 @@ extension StatusReport {
         return found
     }
 
-    private func lag(of member: Line) -> Problem? {
+    private func lag(of member: MemberStatus) -> Problem? {
         guard member.reasonCode != .keptBehind, let lag = member.lagBytes, lag > Self.farBehind else {
             return nil
         }
@@ -84,7 +84,7 @@ extension StatusReport {
         )
     }
 
-    private func unfollowedTag(of member: Line) -> Problem? {
+    private func unfollowedTag(of member: MemberStatus) -> Problem? {
         guard let name = member.taggedSource else { return nil }
         let why: String
         switch members.first(where: { $0.name == name }) {
@@ -129,7 +129,7 @@ extension Problem {
     }
 }
 
-extension StatusReport.Line {
+extension StatusReport.MemberStatus {
     /// The node name in this member's `replicatefrom=NODE` tag, or nil if the member has no such tag.
     public var taggedSource: String? {
         let prefix = "replicatefrom="

@@ -4,7 +4,7 @@ import Consensus
 /// switchover, their cause, and the downtime.
 extension Node {
     /// Records that this leader's primary has just been opened to clients.
-    mutating func recordOpening(under leadership: Leadership) {
+    mutating func recordOpening(under leadership: LeaderTermState) {
         var opening = failoverRecord(leadership)
         opening.outage = outage(before: opening)
         emit(.record(opening))
@@ -14,7 +14,7 @@ extension Node {
 
     /// Returns the event that says that this primary accepts writes, with the cause and the duration of each
     /// phase of the takeover.
-    private func failoverRecord(_ leadership: Leadership) -> EventRecord {
+    private func failoverRecord(_ leadership: LeaderTermState) -> EventRecord {
         var marks = [("detected", leadership.detectedAt), ("elected", leadership.startedAt)]
         if let frozen = leadership.promotion.majorityFrozenAt { marks.append(("frozen", frozen)) }
         if let promoted = leadership.promotion.promotedAt, leadership.promotion.promoted != nil {
@@ -47,12 +47,12 @@ extension Node {
         event.phases = phases
         event.cause = cause(of: leadership)
         if view.lineage?.epoch == raft.term, leadership.primary.diedAt == nil, event.cause != .founded {
-            event.former = formerPrimary
+            event.former = document?.formerPrimary
         }
         return event
     }
 
-    private func cause(of leadership: Leadership) -> EventRecord.Cause {
+    private func cause(of leadership: LeaderTermState) -> EventRecord.TakeoverCause {
         if leadership.primary.isStoppedOnPurpose { return .returned }
         if leadership.primary.diedAt != nil { return .postgresEnded }
         if view.lineage?.epoch != raft.term { return .returned }

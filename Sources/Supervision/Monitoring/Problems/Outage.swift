@@ -20,10 +20,10 @@ public struct Outage: Hashable, Codable, Sendable {
 
 /// Tracks the last time at which the cluster accepted writes, as far as this agent has seen. A new primary
 /// uses this time to compute the downtime (docs/internals/problems.md: Downtime).
-struct WriteTrail: Sendable {
+struct LastWriteTracker: Sendable {
     /// Half of the polling interval. The primary's test write and the agent's poll of Postgres each run once
     /// per second, so a change that they detect happened about this much earlier on average.
-    static let halfLook = Duration.milliseconds(500)
+    static let halfPollInterval = Duration.milliseconds(500)
 
     /// The last time at which writes are known to have worked, or nil if this agent has never seen them work.
     private(set) var last: Instant?
@@ -51,15 +51,15 @@ struct WriteTrail: Sendable {
     /// its last test write is the best estimate of when writes stopped. The other members' estimates are
     /// worse, because they may receive the primary's announcements late.
     mutating func suspended(at now: Instant) {
-        guard let probe, now - probe.seen < Self.halfLook * 3 else { return }
+        guard let probe, now - probe.seen < Self.halfPollInterval * 3 else { return }
         suspendedAfter = probe.passed
     }
 
     mutating func heldOnPurpose() { isHeldOnPurpose = true }
 
-    /// Updates the time of the last write from a `Beacon`, which is the primary's status as the leader
+    /// Updates the time of the last write from a `PrimaryAnnouncement`, which is the primary's status as the leader
     /// announces it with each heartbeat.
-    mutating func heard(_ beacon: Beacon, within heartbeat: Duration, at now: Instant) {
+    mutating func heard(_ beacon: PrimaryAnnouncement, within heartbeat: Duration, at now: Instant) {
         if beacon.opened {
             worked(at: now - .milliseconds(min(max(0, beacon.stalledMilliseconds ?? 0), 1 << 40)))
         } else if let flowingAt, now - flowingAt <= heartbeat * 2 {
@@ -78,7 +78,7 @@ struct WriteTrail: Sendable {
         guard flowingAt != nil, let received, let lsn = report.position?.lsn, lsn > received.lsn else {
             return
         }
-        let arrival = received.at + min((report.takenAt - received.at) / 2, Self.halfLook)
+        let arrival = received.at + min((report.takenAt - received.at) / 2, Self.halfPollInterval)
         last = max(last ?? arrival, arrival)
     }
 }
@@ -88,7 +88,7 @@ extension Node {
     /// writes succeed in time.
     var writesStalledAt: Instant? {
         guard let passed = health.writes.passed ?? leadership?.primary.openedAt,
-            health.writes.hasFailed || now - passed > WriteTrail.halfLook * 3
+            health.writes.hasFailed || now - passed > LastWriteTracker.halfPollInterval * 3
         else { return nil }
         // Writes really stopped up to a second after `passed`. The earlier time is used because clients also
         // need a moment to resume after the stall.
@@ -127,7 +127,9 @@ extension Node {
         let phases = Int64(opening.phases.reduce(0) { $0 + $1.milliseconds }.rounded())
         // The event lists the durations of the takeover's phases. If their sum is close to the estimate, the
         // phases began with the failure, and their sum is the more exact value.
-        if last != nil, abs(length - phases) < WriteTrail.halfLook.milliseconds { length = phases }
+        if last != nil, abs(length - phases) < LastWriteTracker.halfPollInterval.milliseconds {
+            length = phases
+        }
         let former = opening.former ?? me
         let reason: String? =
             if wasShutDown(former), opening.cause != .switchover {
@@ -142,7 +144,7 @@ extension Node {
         // seen a longer downtime.
         let wasUnwatched =
             opening.cause == .leaderLost
-            && phases - length > (raft.timings.heartbeat + WriteTrail.halfLook).milliseconds
+            && phases - length > (raft.timings.heartbeat + LastWriteTracker.halfPollInterval).milliseconds
         // Writes may not resume immediately in two cases. After a suspension, commits wait for the next TCP
         // retransmission to the standbys. With a nearly full disk, `disk_read_only_at` refuses writes.
         let mayLast = wasSuspended || document?.fullDisk != nil

@@ -21,7 +21,7 @@ public struct Problem: Hashable, Codable, Sendable {
     /// The name of the affected check, replication slot or backup repository. It distinguishes several
     /// problems of the same kind on one member or cluster, and is nil if no such distinction is needed.
     public var part: String?
-    public var severity: Finding.Severity
+    public var severity: DiagnosticFinding.Severity
     /// A sentence for the operator that says what is wrong, and names the affected member if there is one.
     public var cause: String
     public var remedy: String
@@ -50,7 +50,8 @@ public struct Problem: Hashable, Codable, Sendable {
 
     /// Creates a problem for which no event is recorded, normally a note or a warning.
     init(
-        _ severity: Finding.Severity, _ kind: ProblemKind, of member: String? = nil, part: String? = nil,
+        _ severity: DiagnosticFinding.Severity, _ kind: ProblemKind, of member: String? = nil,
+        part: String? = nil,
         _ cause: String, remedy: String
     ) {
         (self.severity, self.kind, self.member, self.part) = (severity, kind.rawValue, member, part)

@@ -16,6 +16,8 @@ public struct ProblemDefinition {
         /// Like `ordinary`, but only a primary can detect the end of the problem. The alarm is therefore cleared
         /// when the cluster becomes a standby cluster, which has no primary.
         case primary
+        /// No member raises an alarm. The problem appears only in the list of current problems.
+        case listedOnly
     }
 
     /// The heading under which `matriarch doctor` lists the problem.
@@ -30,11 +32,14 @@ public struct ProblemDefinition {
     /// Returns the text of that event. The argument is the name of the affected member, or "the cluster".
     let endText: (String) -> String
 
+    var raisesAlarm: Bool { scope != .listedOnly }
+
     /// Returns the definition of a problem that appears only in the list of current problems, and for which
     /// no alarm is raised.
     static func listedOnly(topic: String, causes: [ProblemKind]) -> ProblemDefinition {
         ProblemDefinition(
-            topic: topic, causes: causes, scope: .ordinary, begins: .when { _ in false }, ends: .whenNotFound,
+            topic: topic, causes: causes, scope: .listedOnly, begins: .when { _ in false },
+            ends: .whenNotFound,
             endEvent: .resolved, endText: { "the problem of \($0) is over" })
     }
 }
@@ -50,7 +55,8 @@ struct AlarmStartCondition: Sendable {
     static let whenFound = when { _ in true }
 
     /// Only the first reachable voter raises the alarm, so that a minority of the members raises it once.
-    static let onFirstVoter = Self { node, _, status in status.firstVoterHeard ?? node.me.name == node.me.name }
+    static let onFirstVoter = Self { node, _, status in status.firstVoterHeard ?? node.me.name == node.me.name
+    }
 
     /// The affected member must have had the chance to report. Non-voters send their status reports only to
     /// the leader, so without a leader only a voter can be missed. A new leader first waits one lease duration.
@@ -63,7 +69,7 @@ struct AlarmStartCondition: Sendable {
 /// Decides whether an active alarm has really ended, given that the last search did not find its problem. The
 /// problem may still exist but be undetectable at the moment, as an archiving failure is during a failover.
 struct AlarmEndCondition: Sendable {
-    let isMet: @Sendable (Node, Alarms.Raised, StatusReport) -> Bool
+    let isMet: @Sendable (Node, AlarmTracker.RaisedAlarm, StatusReport) -> Bool
 
     static func when(_ condition: @escaping @Sendable (Node) -> Bool) -> Self {
         Self { node, _, _ in condition(node) }
@@ -96,7 +102,9 @@ struct AlarmEndCondition: Sendable {
 
 extension Node {
     /// Whether this primary has accepted clients for long enough to have detected its own problems.
-    var hasSettledAsPrimary: Bool { leadership?.primary.openedAt.map { now - $0 >= Node.settlingTime } ?? false }
+    var hasSettledAsPrimary: Bool {
+        leadership?.primary.openedAt.map { now - $0 >= Node.settlingTime } ?? false
+    }
 
     /// Whether the results of the readiness checks are current. A witness has no such checks.
     var hasCheckedReadiness: Bool { readiness.isProven(at: now) || view.isWitness }

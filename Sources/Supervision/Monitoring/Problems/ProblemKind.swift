@@ -63,38 +63,50 @@ public enum ProblemKind: String, CaseIterable, Sendable {
         case .splitBrain:
             ProblemDefinition(
                 topic: "member", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
-                endEvent: .resolved, endText: { "the split-brain alarm has ended: \($0) no longer sees two writable sites" })
+                endEvent: .resolved,
+                endText: { "the split-brain alarm has ended: \($0) no longer sees two writable sites" })
         case .duplicateMachine:
             ProblemDefinition(
                 topic: "member", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
-                endEvent: .resolved, endText: { "\($0) no longer sees two machines that claim to be the same member" })
+                endEvent: .resolved,
+                endText: { "\($0) no longer sees two machines that claim to be the same member" })
         case .noQuorum:
             ProblemDefinition(
-                topic: "cluster", causes: [.noWrites, .memberLost, .memberStopped, .durability, .writesStuck] + Self.idleness, scope: .ordinary, begins: .onFirstVoter, ends: .when { _ in true },
+                topic: "cluster",
+                causes: [.noWrites, .memberLost, .memberStopped, .durability, .writesStuck] + Self.idleness,
+                scope: .ordinary, begins: .onFirstVoter, ends: .when { _ in true },
                 endEvent: .resolved, endText: { "\($0) reaches a majority of the voters again" })
         case .noWrites:
             ProblemDefinition(
-                topic: "cluster", causes: Self.idleness, scope: .ordinary, begins: .whenFound, ends: .inService,
+                topic: "cluster", causes: Self.idleness, scope: .ordinary, begins: .whenFound,
+                ends: .inService,
                 endEvent: .resolved, endText: { _ in "clients can write again" })
         case .wraparound:
             ProblemDefinition(
-                topic: "vacuum", causes: [.writesStuck, .vacuumHeld], scope: .primary, begins: .whenFound, ends: .when { $0.vacuumHorizon != nil },
+                topic: "vacuum", causes: [.writesStuck, .vacuumHeld], scope: .primary, begins: .whenFound,
+                ends: .when { $0.vacuumHorizon != nil },
                 endEvent: .resolved, endText: clearedText)
         case .diskReadOnly:
             ProblemDefinition(
-                topic: "disk", causes: [.diskFilling, .checkFails], scope: .primary, begins: .when { $0.postgres.applied?.isReadOnly == true }, ends: .when { $0.isOpen && $0.postgres.applied?.isReadOnly == false },
-                endEvent: .diskWritable, endText: { _ in "writes are no longer refused for lack of disk space" })
+                topic: "disk", causes: [.diskFilling, .checkFails], scope: .primary,
+                begins: .when { $0.postgres.applied?.isReadOnly == true },
+                ends: .when { $0.isOpen && $0.postgres.applied?.isReadOnly == false },
+                endEvent: .diskWritable,
+                endText: { _ in "writes are no longer refused for lack of disk space" })
         case .memberLost:
             ProblemDefinition(
-                topic: "member", causes: Self.failure, scope: .absentMember, begins: .onceReportsWereDue, ends: .whenNotFound,
+                topic: "member", causes: Self.failure, scope: .absentMember, begins: .onceReportsWereDue,
+                ends: .whenNotFound,
                 endEvent: .resolved, endText: { "\($0) is back" })
         case .memberStopped:
             ProblemDefinition(
-                topic: "member", causes: Self.failure, scope: .absentMember, begins: .whenFound, ends: .whenNotFound,
+                topic: "member", causes: Self.failure, scope: .absentMember, begins: .whenFound,
+                ends: .whenNotFound,
                 endEvent: .resolved, endText: { "\($0) is back" })
         case .joinRefused:
             ProblemDefinition(
-                topic: "member", causes: [], scope: .ordinary, begins: .whenFound, ends: .when { $0.isInCluster },
+                topic: "member", causes: [], scope: .ordinary, begins: .whenFound,
+                ends: .when { $0.isInCluster },
                 endEvent: .resolved, endText: clearedText)
         case .peerRefused:
             ProblemDefinition(
@@ -106,47 +118,64 @@ public enum ProblemKind: String, CaseIterable, Sendable {
                 endEvent: .resolved, endText: clearedText)
         case .dataUnusable:
             ProblemDefinition(
-                topic: "member", causes: [.postgresHung, .postgresFails] + Self.failure, scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
+                topic: "member", causes: [.postgresHung, .postgresFails] + Self.failure, scope: .ordinary,
+                begins: .whenFound, ends: .whenNotFound,
                 endEvent: .resolved, endText: clearedText)
         case .walSpaceLow:
             ProblemDefinition(
-                topic: "disk", causes: [.diskFilling, .postgresHung, .postgresFails, .stateUnwritten] + Self.failure, scope: .shutdownObstacle, begins: .whenFound, ends: .when { $0.health.report != nil },
+                topic: "disk",
+                causes: [.diskFilling, .postgresHung, .postgresFails, .stateUnwritten] + Self.failure,
+                scope: .shutdownObstacle, begins: .whenFound, ends: .when { $0.health.report != nil },
                 endEvent: .walSpaceAgain, endText: { "the WAL disk of \($0) has free space again" })
         case .diskFilling:
             ProblemDefinition(
-                topic: "disk", causes: [.memberState, .checkFails], scope: .ordinary, begins: .whenFound, ends: .when { $0.health.report != nil && !$0.space.isFilling },
+                topic: "disk", causes: [.memberState, .checkFails], scope: .ordinary, begins: .whenFound,
+                ends: .when { $0.health.report != nil && !$0.space.isFilling },
                 endEvent: .diskSpaceAgain, endText: { "the disks of \($0) have free space again" })
         case .failoverLoop:
             ProblemDefinition(
-                topic: "member", causes: [.postgresHung, .postgresFails] + Self.failure, scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
-                endEvent: .failoverLoopOver, endText: { "the alarm about repeated Postgres failures on \($0) is cleared, and the normal " + "failover rules apply" })
+                topic: "member", causes: [.postgresHung, .postgresFails] + Self.failure, scope: .ordinary,
+                begins: .whenFound, ends: .whenNotFound,
+                endEvent: .failoverLoopOver,
+                endText: {
+                    "the alarm about repeated Postgres failures on \($0) is cleared, and the normal "
+                        + "failover rules apply"
+                })
         case .postgresHung:
             ProblemDefinition(
-                topic: "member", causes: [.postgresHung, .postgresFails] + Self.failure, scope: .shutdownObstacle, begins: .whenFound, ends: .hangRuledOut,
+                topic: "member", causes: [.postgresHung, .postgresFails] + Self.failure,
+                scope: .shutdownObstacle, begins: .whenFound, ends: .hangRuledOut,
                 endEvent: .postgresAnswers, endText: { "Postgres on \($0) no longer hangs" })
         case .postgresFails:
             ProblemDefinition(
-                topic: "member", causes: Self.failure, scope: .ordinary, begins: .whenFound, ends: .when { $0.isServing && $0.fence.report != nil },
+                topic: "member", causes: Self.failure, scope: .ordinary, begins: .whenFound,
+                ends: .when { $0.isServing && $0.fence.report != nil },
                 endEvent: .resolved, endText: clearedText)
         case .stateUnwritten:
             ProblemDefinition(
-                topic: "member", causes: [.memberState, .checkFails], scope: .shutdownObstacle, begins: .whenFound, ends: .whenNotFound,
+                topic: "member", causes: [.memberState, .checkFails], scope: .shutdownObstacle,
+                begins: .whenFound, ends: .whenNotFound,
                 endEvent: .stateWritten, endText: { "\($0) can write its state file again" })
         case .misconfigured:
             ProblemDefinition(
-                topic: "member", causes: Self.failure, scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
-                endEvent: .configuredAgain, endText: { "Postgres on \($0) accepts its agent's connections again" })
+                topic: "member", causes: Self.failure, scope: .ordinary, begins: .whenFound,
+                ends: .whenNotFound,
+                endEvent: .configuredAgain,
+                endText: { "Postgres on \($0) accepts its agent's connections again" })
         case .settingsRefused:
             ProblemDefinition(
-                topic: "settings", causes: [.memberState, .checkFails], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
+                topic: "settings", causes: [.memberState, .checkFails], scope: .ordinary, begins: .whenFound,
+                ends: .whenNotFound,
                 endEvent: .resolved, endText: clearedText)
         case .sourceFails:
             ProblemDefinition(
-                topic: "source", causes: Self.idleness, scope: .ordinary, begins: .whenFound, ends: .inService,
+                topic: "source", causes: Self.idleness, scope: .ordinary, begins: .whenFound,
+                ends: .inService,
                 endEvent: .streamsAgain, endText: { _ in "the cluster follows the source cluster again" })
         case .workStalled:
             ProblemDefinition(
-                topic: "member", causes: Self.failure, scope: .shutdownObstacle, begins: .whenFound, ends: .whenNotFound,
+                topic: "member", causes: Self.failure, scope: .shutdownObstacle, begins: .whenFound,
+                ends: .whenNotFound,
                 endEvent: .workGoesOn, endText: { "the stalled operation on \($0) is no longer stuck" })
         case .certificate:
             ProblemDefinition(
@@ -159,34 +188,48 @@ public enum ProblemKind: String, CaseIterable, Sendable {
         case .memberDiffers:
             ProblemDefinition(
                 topic: "member", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
-                endEvent: .resolved, endText: { "\($0) no longer reports that its data_checksums or wal_segment_size differs from " + "the primary's" })
+                endEvent: .resolved,
+                endText: {
+                    "\($0) no longer reports that its data_checksums or wal_segment_size differs from "
+                        + "the primary's"
+                })
         case .notReady:
             ProblemDefinition(
-                topic: "readiness", causes: Self.failure, scope: .ordinary, begins: .when { $0.hasCheckedReadiness }, ends: .readinessChecked,
+                topic: "readiness", causes: Self.failure, scope: .ordinary,
+                begins: .when { $0.hasCheckedReadiness }, ends: .readinessChecked,
                 endEvent: .readyAgain, endText: { "\($0) is ready again" })
         case .cutOff:
             ProblemDefinition(
-                topic: "member", causes: Self.failure, scope: .ordinary, begins: .whenFound, ends: .when { $0.isServing && $0.fence.report != nil },
+                topic: "member", causes: Self.failure, scope: .ordinary, begins: .whenFound,
+                ends: .when { $0.isServing && $0.fence.report != nil },
                 endEvent: .streamsAgain, endText: { "\($0) receives WAL again" })
         case .memberDown:
             ProblemDefinition(
-                topic: "member", causes: Self.failure, scope: .ordinary, begins: .whenFound, ends: .when { $0.isServing && $0.fence.report != nil },
+                topic: "member", causes: Self.failure, scope: .ordinary, begins: .whenFound,
+                ends: .when { $0.isServing && $0.fence.report != nil },
                 endEvent: .resolved, endText: clearedText)
         case .durability:
             ProblemDefinition(
-                topic: "cluster", causes: [.writesStuck], scope: .primary, begins: .whenFound, ends: .when { $0.isOpen && $0.document?.durability.isJoint == false },
+                topic: "cluster", causes: [.writesStuck], scope: .primary, begins: .whenFound,
+                ends: .when { $0.isOpen && $0.document?.durability.isJoint == false },
                 endEvent: .resolved, endText: clearedText)
         case .writesStuck:
             ProblemDefinition(
-                topic: "cluster", causes: Self.idleness, scope: .ordinary, begins: .whenFound, ends: .inServiceForAWhile,
+                topic: "cluster", causes: Self.idleness, scope: .ordinary, begins: .whenFound,
+                ends: .inServiceForAWhile,
                 endEvent: .writesAgain, endText: { _ in "writes commit again" })
         case .diskSlow:
             ProblemDefinition(
                 topic: "disk", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
-                endEvent: .diskSlowOver, endText: { "the alarm about the slow WAL disk of \($0) is cleared. Either that disk is no " + "longer much slower than a failover candidate's, or the disks can't be compared now" })
+                endEvent: .diskSlowOver,
+                endText: {
+                    "the alarm about the slow WAL disk of \($0) is cleared. Either that disk is no "
+                        + "longer much slower than a failover candidate's, or the disks can't be compared now"
+                })
         case .vacuumHeld:
             ProblemDefinition(
-                topic: "vacuum", causes: [], scope: .primary, begins: .whenFound, ends: .when { $0.vacuumHorizon != nil },
+                topic: "vacuum", causes: [], scope: .primary, begins: .whenFound,
+                ends: .when { $0.vacuumHorizon != nil },
                 endEvent: .resolved, endText: clearedText)
         case .clockDiffers:
             ProblemDefinition(
@@ -194,7 +237,8 @@ public enum ProblemKind: String, CaseIterable, Sendable {
                 endEvent: .clockAgrees, endText: { "the alarm about the clock of \($0) is cleared" })
         case .archiveFails:
             ProblemDefinition(
-                topic: "backup", causes: [.backupFails, .backupOld], scope: .primary, begins: .whenFound, ends: .when { $0.hasSettledAsPrimary && !$0.archiving.isInDoubt },
+                topic: "backup", causes: [.backupFails, .backupOld], scope: .primary, begins: .whenFound,
+                ends: .when { $0.hasSettledAsPrimary && !$0.archiving.isInDoubt },
                 endEvent: .archivesAgain, endText: { _ in "WAL is archived again" })
         case .archiveGap:
             ProblemDefinition(
@@ -206,11 +250,13 @@ public enum ProblemKind: String, CaseIterable, Sendable {
                 endEvent: .backupSoundAgain, endText: { _ in "the newest backup has no damaged pages" })
         case .backupFails:
             ProblemDefinition(
-                topic: "backup", causes: [.backupFails, .backupOld], scope: .primary, begins: .whenFound, ends: .when { $0.hasSettledAsPrimary },
+                topic: "backup", causes: [.backupFails, .backupOld], scope: .primary, begins: .whenFound,
+                ends: .when { $0.hasSettledAsPrimary },
                 endEvent: .resolved, endText: clearedText)
         case .backupOld:
             ProblemDefinition(
-                topic: "backup", causes: [], scope: .primary, begins: .whenFound, ends: .when { $0.hasSettledAsPrimary },
+                topic: "backup", causes: [], scope: .primary, begins: .whenFound,
+                ends: .when { $0.hasSettledAsPrimary },
                 endEvent: .resolved, endText: clearedText)
         case .verifyFails:
             ProblemDefinition(
@@ -239,5 +285,7 @@ public enum ProblemKind: String, CaseIterable, Sendable {
         [.notReady, .cutOff, .memberDown, .durability, .writesStuck, .vacuumHeld] + idleness
 
     /// Returns the text for the end of an alarm that has no wording of its own.
-    private func clearedText(_ subject: String) -> String { "the alarm \(rawValue) for \(subject) is cleared" }
+    private func clearedText(_ subject: String) -> String {
+        "the alarm \(rawValue) for \(subject) is cleared"
+    }
 }

@@ -5,7 +5,7 @@ import Consensus
 public struct VacuumHorizon: Hashable, Sendable {
     /// Something that holds back the xmin horizon, such as a replication slot, and so keeps vacuum from
     /// removing and freezing rows.
-    public struct Holder: Hashable, Sendable {
+    public struct XminHolder: Hashable, Sendable {
         /// A description of the holder, worded so that it can be the subject of a sentence in a message.
         var name: String
         var remedy: String
@@ -20,7 +20,7 @@ public struct VacuumHorizon: Hashable, Sendable {
     }
 
     /// The age of the oldest unfrozen transaction ID, or of the oldest unfrozen multixact ID.
-    public struct Age: Hashable, Sendable {
+    public struct WraparoundAge: Hashable, Sendable {
         public var value: Int64
         /// The age at which autovacuum forces a freeze, according to the Postgres settings.
         var freezeAt: Int64
@@ -33,18 +33,18 @@ public struct VacuumHorizon: Hashable, Sendable {
         var isDangerous: Bool { value > min(max(1_000_000_000, freezeAt + freezeAt / 5), 2_050_000_000) }
     }
 
-    public var transactions: Age
-    var multixacts: Age
+    public var transactions: WraparoundAge
+    var multixacts: WraparoundAge
     /// Everything that holds back vacuum, sorted with the oldest holder first.
-    var holders: [Holder]
+    var holders: [XminHolder]
 
-    public init(transactions: Age, multixacts: Age, holders: [Holder]) {
+    public init(transactions: WraparoundAge, multixacts: WraparoundAge, holders: [XminHolder]) {
         (self.transactions, self.multixacts, self.holders) = (transactions, multixacts, holders)
     }
 
     /// The holders that are older than autovacuum's freeze limit, and older than 200 million transactions.
     /// While such a holder exists, autovacuum can't bring the age of the tables below that limit.
-    private var blockers: [Holder] { holders.filter { $0.age > max(transactions.freezeAt, 200_000_000) } }
+    private var blockers: [XminHolder] { holders.filter { $0.age > max(transactions.freezeAt, 200_000_000) } }
 
     /// Returns the problems about wraparound and about whatever holds back vacuum.
     ///
@@ -92,7 +92,8 @@ extension Node {
     var vacuumProblems: [Problem] {
         guard let vacuumHorizon, let document else { return [] }
         let absent = document.members.filter { member in
-            member.id != me && !(isReachable(member.id) && peers.report(of: member.id)?.report.serving == true)
+            member.id != me
+                && !(isReachable(member.id) && peers.report(of: member.id)?.report.serving == true)
         }
         return vacuumHorizon.problems(absentees: absent.map { ($0.slotName, $0.id.name) })
     }

@@ -21,7 +21,7 @@ extension StatusReport {
         return causes
     }
 
-    private func shortcomings(of member: Line, _ checks: [MemberCheck]?) -> [Problem] {
+    private func shortcomings(of member: MemberStatus, _ checks: [MemberCheck]?) -> [Problem] {
         guard member.reachable else { return [absence(of: member)] }
         let idleness = ReadinessFault(
             idle: member.name, state: member.state, role: member.role, isServing: member.serving,

@@ -8,7 +8,7 @@ extension Node {
     /// checksums on or off while it runs, and a standby replays that change slightly later.
     private static let differenceDelay = Duration.seconds(10)
 
-    func properties(of member: MemberID) -> DataProperties? {
+    private func properties(of member: MemberID) -> DataProperties? {
         member == me ? postgres.report?.properties : peers.report(of: member)?.report.properties
     }
 
@@ -62,7 +62,8 @@ extension Node {
     /// Returns the readiness fault because of which `member` would read the cluster's indexes incorrectly:
     /// different collations or a different CPU architecture. Returns nil if no such fault is known.
     func misreading(of member: MemberID) -> ReadinessFault? {
-        (member == me ? readiness.verdict : peers.report(of: member)?.report.notReady)?.first(where: \.misreadsData)
+        (member == me ? readiness.verdict : peers.report(of: member)?.report.notReady)?.first(
+            where: \.misreadsData)
     }
 
     /// Returns whether the collations on `member` still need to be verified, because the last collation check

@@ -3,7 +3,7 @@ import Consensus
 /// The tasks that a member would have to perform as the primary, apart from serving clients and standbys. The
 /// readiness checks test in advance whether the member can perform them.
 public struct PrimaryDuties: Hashable, Sendable {
-    public var repositories: [RepositoryRank: BackupRepository] = [:]
+    public var repositories: [RepositoryOrdinal: BackupRepository] = [:]
     /// The number of replication slots that the member would need as the primary, for the other members and
     /// for logical replication consumers.
     public var slotCount = 0
@@ -45,7 +45,7 @@ extension Node {
         var duties = PrimaryDuties(
             slotCount: view.slots.count + logical.count, plugins: Set(logical.map(\.plugin)).sorted(),
             hook: settings.hook)
-        for rank in [RepositoryRank.first, .second] {
+        for rank in [RepositoryOrdinal.first, .second] {
             duties.repositories[rank] = document.backups(rank)?.policy.repository
         }
         for heard in peers.reports where heard.member != me && isReachable(heard.member) {
@@ -58,7 +58,7 @@ extension Node {
 
     /// Returns whether `fault` concerns an external service that no other member can reach either. Such a
     /// fault does not make this member unready, because the service itself is probably down.
-    func isEverybodys(_ fault: ReadinessFault) -> Bool {
+    func isSharedServiceOutage(_ fault: ReadinessFault) -> Bool {
         fault.isOfSharedService
             && !peers.reports.contains { heard in
                 heard.member != me && isReachable(heard.member)

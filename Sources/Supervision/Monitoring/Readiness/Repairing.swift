@@ -47,7 +47,8 @@ extension Node {
     /// WAL position.
     fileprivate var mayRestartUnready: Bool {
         guard needsRestart, jobs.background == nil, mayTry(.stop) else { return false }
-        return postgres.isStreaming ? freshBeacon?.restarter == me : hasPrimaryBeacon || clientBar != nil
+        return postgres.isStreaming
+            ? freshBeacon?.restarter == me : hasPrimaryBeacon || clientBlockingFault != nil
     }
 
     /// The standby that this primary allows to restart Postgres, or nil if none may restart now. Only one
@@ -83,20 +84,21 @@ extension Node {
             // A successor whose collations or architecture may differ could corrupt indexes by writing them
             // in another sort order. That risk is accepted only if the primary refuses all clients, and not
             // merely because the primary needs a restart.
-            if mayMisreadData(successor), clientBar == nil { return false }
-            return isBetter && peers.report(of: successor)?.report.isProven != false && !hasMuchToReplay(successor)
+            if mayMisreadData(successor), clientBlockingFault == nil { return false }
+            return isBetter && peers.report(of: successor)?.report.isProven != false
+                && !hasMuchToReplay(successor)
                 && slotsLeft(behindBy: successor) == nil
         }
     }
 
-    mutating func restartToRepair() {
+    fileprivate mutating func restartToRepair() {
         let reason = readiness.verdict.first { $0.restartRepairs == true }?.reason ?? ""
         readiness.repairBegan(at: now)
         record(.restart, .notice, "Postgres on \(me) is being restarted: \(reason)")
         start(.stop(bound: settings.stopTimeout))
     }
 
-    mutating func switchOverToRepair(to successor: MemberID) -> Bool {
+    fileprivate mutating func switchOverToRepair(to successor: MemberID) -> Bool {
         guard var document else { return false }
         let fault = readiness.refusal ?? readiness.verdict.first { $0.restartRepairs == true }
         readiness.repairBegan(at: now)

@@ -73,7 +73,7 @@ extension Duration {
     }
 }
 
-extension ReplayPace {
+extension ReplayRateEstimator {
     /// A message that says how much WAL is left to replay and how long that will take, or nil if there is no
     /// backlog.
     var replayText: String? {

@@ -8,7 +8,7 @@ extension Node {
     /// Postgres is not running in its assigned role, or is being changed. This also keeps the checks from
     /// competing with a failover for the machine's resources.
     public var readinessPlan: ReadinessPlan? {
-        guard let document, let mine = myRecord, fence.isAlive, foreignSystem == nil, !isStopping,
+        guard let document, let mine = myRecord, fence.isPostgresAlive, foreignSystem == nil, !isStopping,
             isOpen || postgres.state == .standby && !isHeldFrozen && (!isLeader || view.followsSource),
             jobs.foreground == nil,
             jobs.background?.order.kind != .configure, document.switchover == nil,
@@ -22,7 +22,7 @@ extension Node {
             return nil
         }
         func upstream(_ source: Member) -> Upstream {
-            document.upstream(for: mine, named: mine.joiningName, from: source, on: 0)
+            document.upstream(for: mine, named: mine.joiningApplicationName, from: source, on: 0)
         }
         let sources = document.members.filter(isTriedAsSource)
         return ReadinessPlan(
@@ -31,7 +31,8 @@ extension Node {
             isDataValid: store.data.state == .valid,
             suspectFiles: peers.reports.flatMap { $0.member == me ? [] : $0.report.damagedFiles ?? [] },
             duties: document.carriesSlots(mine) || isOpen ? duties(document) : nil,
-            idleStandbys: isOpen ? sources.map(\.id).filter { peers.report(of: $0)?.report.streaming == false } : []
+            idleStandbys: isOpen
+                ? sources.map(\.id).filter { peers.report(of: $0)?.report.streaming == false } : []
         )
     }
 
@@ -64,7 +65,7 @@ extension Node {
 
     /// The replication connections that failed in the latest run of the checks. Failures are left out if
     /// their target is not expected to accept a connection now.
-    var failedSources: [FailedSource] {
+    var failedSources: [FailedReplicationSource] {
         readiness.report?.failedSources.filter { failed in
             document?.member(failed.member).map(isTriedAsSource) ?? false
         } ?? []
@@ -72,9 +73,9 @@ extension Node {
 
     /// Updates the list of faults that make this member not ready. This is called once for each event that
     /// the node handles, before the decision rules are evaluated.
-    mutating func judgeReadiness() {
+    mutating func evaluateReadiness() {
         guard let found = readiness.found else { return readiness.judged(settings.faults, at: now) }
-        let own = found.filter { (!$0.isOf(.proxy) || triesProxy) && !isEverybodys($0) }
+        let own = found.filter { (!$0.isOf(.proxy) || triesProxy) && !isSharedServiceOutage($0) }
         readiness.judged(own + replicationFaults + knownFaults + settings.faults, at: now)
     }
 
@@ -87,7 +88,7 @@ extension Node {
         if readiness.report?.workingSources.isEmpty == true, let failed = failedSources.first {
             faults.append(Node.fault(failed, from: me))
         }
-        guard fence.isAlive else { return faults }
+        guard fence.isPostgresAlive else { return faults }
         for heard in peers.reports {
             guard let failed = heard.report.failedSources?.first(where: { $0.member == me }),
                 isReachable(heard.member), document?.member(heard.member) != nil,
@@ -98,7 +99,7 @@ extension Node {
         return faults
     }
 
-    static func fault(_ failed: FailedSource, from member: MemberID) -> ReadinessFault {
+    static func fault(_ failed: FailedReplicationSource, from member: MemberID) -> ReadinessFault {
         ReadinessFault(
             .replication,
             "\(member) can't open a replication connection to \(failed.member): \(failed.error)",
@@ -118,7 +119,7 @@ extension Node {
         }
         if let replayFault { faults.append(replayFault) }
         if let architectureFault { faults.append(architectureFault) }
-        if let unwrittenReason = store.unwrittenReason {
+        if let unwrittenReason = store.stateWriteFailureReason {
             let remedy = "make room in state_directory, or make it writable"
             faults.append(ReadinessFault(.state, unwrittenReason, remedy: remedy))
         }
@@ -126,7 +127,7 @@ extension Node {
     }
 
     /// Adds this member's readiness results to the status report that it sends to the other members.
-    func tellReadiness(_ report: inout MemberReport) {
+    func addReadinessToReport(_ report: inout MemberReport) {
         report.isProven = view.isWitness || readiness.isProven(at: now)
         if !readiness.verdict.isEmpty { report.notReady = readiness.verdict }
         report.properties = postgres.report?.properties
@@ -143,8 +144,9 @@ extension Node {
 
     /// Returns how suitable `member` is to become the primary, according to its last status report. A member
     /// counts as ready until one of its checks has failed, even if the checks have not run yet.
-    func grade(of member: MemberID) -> Readiness.Grade {
-        member == me ? readiness.grade : Readiness.Grade(peers.report(of: member)?.report.notReady)
+    func grade(of member: MemberID) -> ReadinessState.ReadinessGrade {
+        member == me
+            ? readiness.grade : ReadinessState.ReadinessGrade(peers.report(of: member)?.report.notReady)
     }
 
     /// Returns the fault that describes the damaged pages in the data of `member`, or nil if that member has
@@ -163,7 +165,7 @@ extension Node {
     }
 
     /// The fault because of which the local Postgres refuses all new clients, or nil if clients can connect.
-    var clientBar: ReadinessFault? { readiness.verdict.first { $0.barsClients == true } }
+    var clientBlockingFault: ReadinessFault? { readiness.verdict.first { $0.barsClients == true } }
 
     /// Returns whether `member` could stream WAL from `primary`, according to the readiness checks of both
     /// members.
@@ -174,8 +176,8 @@ extension Node {
             && faults?.contains { $0.isOf(.tls) && $0.barsClients == true } != true
     }
 
-    func merit(of member: MemberID) -> Merit {
-        let limit: Readiness.Grade = areCollationsUnchecked(on: member) ? .unchecked : .ready
-        return Merit(grade: min(grade(of: member), limit), replayRank: replayRank(of: member))
+    func merit(of member: MemberID) -> CandidateRank {
+        let limit: ReadinessState.ReadinessGrade = areCollationsUnchecked(on: member) ? .unchecked : .ready
+        return CandidateRank(grade: min(grade(of: member), limit), replayRank: replayRank(of: member))
     }
 }

@@ -6,23 +6,24 @@ import Consensus
 extension Node {
     /// Sends this member's report to the Raft leader as soon as an important part of the report changes. The
     /// leader decides on the basis of the last report that it received, so that report must not be stale.
-    private mutating func tellNews() {
+    private mutating func sendReportIfChanged() {
         guard let leader = raft.leader, leader != me, isInCluster else { return }
-        let news = Announcer.News(
-            state: memberState, role: memberRole, streaming: postgres.isStreaming, dataState: store.data.state,
+        let news = AnnouncementState.UrgentReportFields(
+            state: memberState, role: memberRole, streaming: postgres.isStreaming,
+            dataState: store.data.state,
             unfit: unfitToTakeOver?.text, leader: leader,
             diskPercent: space.isFilling ? health.report?.disk?.percent : nil, upgrade: upgradeProgress,
             position: view.upgrade?.phase == .stopping ? postgres.report?.position : nil,
             notReady: readiness.verdict, isProven: readiness.isProven(at: now),
             areCollationsUnchecked: areCollationsUnchecked(on: me), raised: alarms.ownKeys)
         guard announcer.changed(news: news) else { return }
-        var envelope = Envelope(cluster: clusterID, body: .news)
+        var envelope = PeerMessage(cluster: clusterID, body: .news)
         envelope.report = ownReport()
         emit(.send(envelope, to: .member(leader)))
     }
 
-    mutating func currentBeacon() -> Beacon {
-        var beacon = Beacon(term: raft.term, sequence: 0)
+    mutating func currentBeacon() -> PrimaryAnnouncement {
+        var beacon = PrimaryAnnouncement(term: raft.term, sequence: 0)
         if writesAsPrimary {
             beacon.primary = document?.primary
             beacon.position = postgres.report?.position
@@ -39,7 +40,7 @@ extension Node {
             beacon.copiers = shareCloneTurns()
         }
         (beacon.source, beacon.sourcePrimary) = (sourceStatus, followsAfterDemotion ? sourcePrimary : nil)
-        (beacon.opened, beacon.system) = (isOpen, systemToTell)
+        (beacon.opened, beacon.system) = (isOpen, reportedSystemIdentifier)
         beacon.drainMilliseconds = drainsUntil.map { max(0, ($0 - now).milliseconds) }
         beacon.writable = isWritable
         if isOpen { beacon.stalledMilliseconds = writesStalledAt.map { (now - $0).milliseconds } }
@@ -54,7 +55,7 @@ extension Node {
     ///
     /// As a result, only every second heartbeat carries the reports. They make up most of the message, and
     /// they are not urgent.
-    mutating func rosterDue(for member: MemberID) -> [RosterLine]? {
+    mutating func rosterDue(for member: MemberID) -> [RosterEntry]? {
         guard announcer.takeRosterTurn(of: member, interval: raft.timings.lease / 5, at: now) else {
             return nil
         }
@@ -66,28 +67,28 @@ extension Node {
     /// this limit, a member's report is forwarded without its problems.
     private static let problemBytes = 24 << 10
 
-    private func roster() -> [RosterLine] {
+    private func roster() -> [RosterEntry] {
         var room = Node.problemBytes
         var lines = peers.reports.filter { $0.member != me }.map { heard in
             var report = heard.report
             report.lagSeconds = measuredLag(of: heard.member)
             room -= report.problemBytes
             if room < 0 { (report.problems, report.failingLines, report.raised) = (nil, nil, nil) }
-            var line = RosterLine(
+            var line = RosterEntry(
                 member: heard.member, report: report, ageMilliseconds: max(0, (now - heard.at).milliseconds))
             line.witnessed = rollback.seen.first { $0.member == heard.member }
             return line
         }
-        lines.append(RosterLine(member: me, report: ownReport(), ageMilliseconds: 0))
+        lines.append(RosterEntry(member: me, report: ownReport(), ageMilliseconds: 0))
         return lines
     }
 
     /// Tells the operator, the leader and the local proxy what has changed in this step.
     mutating func announce() {
         warnOfUnpromotable()
-        tellKeptDead()
+        reportKeptDeadMembers()
         watchProblems()
-        tellNews()
+        sendReportIfChanged()
         if let route = currentRoute(), announcer.changed(route: route) { emit(.route(route)) }
     }
 }

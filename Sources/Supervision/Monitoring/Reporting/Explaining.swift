@@ -3,9 +3,9 @@ public import Consensus
 /// Builds the output of `matriarch explain`: whether the cluster accepts writes, why the primary is the
 /// primary, which other members could replace it, and what an operator should do.
 extension Node {
-    public func explanation(at now: Instant) -> Explanation {
+    public func explanation(at now: Instant) -> ClusterExplanation {
         let status = status(at: now)
-        var told = Explanation(
+        var told = ClusterExplanation(
             cluster: status.cluster, node: status.node, term: status.term, primary: status.primary,
             writable: status.writable, summary: "", reasons: primaryReasons(status), blockages: [],
             members: [], losses: [])
@@ -61,11 +61,13 @@ extension Node {
     }
 
     /// Returns whether `member` could be the primary now, with the reasons, and what its agent is doing.
-    private func candidate(_ member: Member, _ document: ClusterDocument) -> Explanation.Candidate {
+    private func candidate(_ member: Member, _ document: ClusterDocument)
+        -> ClusterExplanation.PromotionEligibility
+    {
         let report = member.id == me ? ownReport() : peers.report(of: member.id)?.report
         let isPrimary = member.id == openPrimary
         let obstacles = isPrimary ? [] : obstacles(to: member, document)
-        var line = Explanation.Candidate(
+        var line = ClusterExplanation.PromotionEligibility(
             name: member.id.name, canLead: obstacles.isEmpty, reasons: obstacles)
         if obstacles.isEmpty {
             line.reasons = [isPrimary ? "it is the primary" : merits(of: member, report)]
@@ -82,7 +84,7 @@ extension Node {
     private func obstacles(to member: Member, _ document: ClusterDocument) -> [String] {
         // While there is no primary, no member can stream and the last primary may become primary again.
         // So the obstacles that assume a running primary are skipped then.
-        Obstacle.all.filter { openPrimary != nil || $0.scope == .always || $0.scope == .unlessNamed }
+        PromotionObstacle.all.filter { openPrimary != nil || $0.scope == .always || $0.scope == .unlessNamed }
             .compactMap { $0.text(self, member, document) }
     }
 
@@ -102,7 +104,7 @@ extension Node {
 
     /// Returns the reasons why clients cannot write, with their remedies. Call it only if `status` is not
     /// writable.
-    func blockages(_ status: StatusReport) -> [Explanation.Blockage] {
+    func blockages(_ status: StatusReport) -> [ClusterExplanation.WriteBlocker] {
         guard let document else {
             return [.init(reason: seekingReason, remedy: "run `matriarch doctor` on each node")]
         }
@@ -144,7 +146,9 @@ extension Node {
     }
 
     /// Explains why `leader` has been elected but does not accept writes as primary yet.
-    private func opening(under leader: MemberID, _ document: ClusterDocument) -> Explanation.Blockage {
+    private func opening(under leader: MemberID, _ document: ClusterDocument)
+        -> ClusterExplanation.WriteBlocker
+    {
         let told = leader == me ? ownReport() : peers.report(of: leader)?.report
         let rule = Rule.all.first { $0.name == told?.rule }
         // `Rule.primary` describes a working primary, so its text cannot explain why writes are refused.
@@ -161,7 +165,7 @@ extension Node {
             remedy: remedy)
     }
 
-    private func failedMembers(_ status: StatusReport) -> [Explanation.Blockage] {
+    private func failedMembers(_ status: StatusReport) -> [ClusterExplanation.WriteBlocker] {
         status.members.filter { $0.state == .failed }.map { member in
             .init(
                 reason: "\(member.name): \(member.reason ?? "it has failed")",
@@ -169,7 +173,7 @@ extension Node {
         }
     }
 
-    private func missingMajority(_ document: ClusterDocument) -> Explanation.Blockage? {
+    private func missingMajority(_ document: ClusterDocument) -> ClusterExplanation.WriteBlocker? {
         guard heardLeader == nil || isLeader, !document.voters.isMajority(isReachable) else {
             return nil
         }
@@ -183,12 +187,12 @@ extension Node {
         return .init(
             reason: "\(me) can't reach a majority of the voters; no answer from: \(list)",
             remedy: "bring one of them back, or repair the network to it; writes then resume by themselves"
-                + (raft.isForsaken ? ". If they are gone for good: `matriarch quorum force`" : ""))
+                + (raft.hasLeaderTimedOut ? ". If they are gone for good: `matriarch quorum force`" : ""))
     }
 
     /// The explanation for the case that there is no Raft leader although a majority of the voters is
     /// reachable.
-    private var election: Explanation.Blockage {
+    private var election: ClusterExplanation.WriteBlocker {
         switch outlook(without: []) {
         case .goesOn, .takeover:
             return .init(reason: "the voters are about to elect a leader", remedy: nil)
@@ -201,8 +205,8 @@ extension Node {
 
     /// Predicts the effect of losing each reachable member, the primary first. Other members whose loss has
     /// the same effect share one entry.
-    private func losses(_ document: ClusterDocument) -> [Explanation.Loss] {
-        var losses: [Explanation.Loss] = []
+    private func losses(_ document: ClusterDocument) -> [ClusterExplanation.MemberLossForecast] {
+        var losses: [ClusterExplanation.MemberLossForecast] = []
         let primaryFirst = document.members.map(\.id).filter { $0 == openPrimary }
         let others = document.members.map(\.id).filter { $0 != openPrimary && isReachable($0) }
         for member in primaryFirst + others {
@@ -218,24 +222,27 @@ extension Node {
 
     /// Predicts the effect of losing each zone of the primary region. A member without a zone is not counted
     /// in any zone.
-    private func zoneLosses(_ document: ClusterDocument) -> [Explanation.ZoneLoss] {
+    private func zoneLosses(_ document: ClusterDocument) -> [ClusterExplanation.ZoneLossForecast] {
         let near = document.members.filter { $0.region == document.primaryRegion }
         return Set(near.compactMap(\.zone)).sorted().map { zone in
             let loss = loss(of: near.filter { $0.zone == zone }.map(\.id), document)
-            return Explanation.ZoneLoss(zone: zone, lost: loss.lost, outcome: loss.outcome, text: loss.text)
+            return ClusterExplanation.ZoneLossForecast(
+                zone: zone, lost: loss.lost, outcome: loss.outcome, text: loss.text)
         }
     }
 
-    private func loss(of members: [MemberID], _ document: ClusterDocument) -> Explanation.Loss {
+    private func loss(of members: [MemberID], _ document: ClusterDocument)
+        -> ClusterExplanation.MemberLossForecast
+    {
         let outlook = outlook(without: members)
         // Find out whether one more loss would stop writes. Only reachable voters are tried: a majority
         // never needs a non-voter, and an unreachable member counts as lost already.
         let next = document.voters.all.filter { !members.contains($0) && isReachable($0) }
-        let fatal = next.filter { !self.outlook(without: members + [$0]).isBorne }
+        let fatal = next.filter { !self.outlook(without: members + [$0]).isSurvivable }
         let which = fatal == next ? "losing one more member" : "the loss of \(Node.either(fatal))"
         let then =
             fatal.isEmpty ? "the cluster can survive the loss of one more member" : "\(which) stops writes"
-        var loss = Explanation.Loss(
+        var loss = ClusterExplanation.MemberLossForecast(
             lost: members.map(\.name), outcome: .writesGoOn, successors: [], bearsAnother: fatal.isEmpty,
             text: "")
         switch outlook {
@@ -256,7 +263,7 @@ extension Node {
             loss.downtimeSeconds = Double(downtime.milliseconds) / 1000
             loss.text =
                 "\(successors[0]) takes over in about \(downtime.roughly), and "
-                + "\(document.durability.priceOfFailover)\(fault ?? "")\(instead). After that, \(then)"
+                + "\(document.durability.failoverDataLossText)\(fault ?? "")\(instead). After that, \(then)"
         case .stops(let reason):
             loss.outcome = .writesStop
             loss.bearsAnother = false
@@ -274,9 +281,9 @@ extension ReadinessFault {
     fileprivate var explained: String { "it is not ready: \(reason); \(remedy)" }
 }
 
-extension Durability {
+extension SyncQuorum {
     /// A phrase that says whether a failover can lose acknowledged writes in this synchronous mode.
-    fileprivate var priceOfFailover: String {
+    fileprivate var failoverDataLossText: String {
         isQuorum
             ? "no acknowledged write is lost"
             : "the newest acknowledged writes may be lost (synchronous_mode is \(mode.rawValue))"

@@ -4,7 +4,7 @@ public import Consensus
 /// coding keys are used in that command's JSON output and in messages between agents.
 public struct MemberCheck: Hashable, Codable, Sendable {
     public var node: String
-    /// The group that the check belongs to: a raw value of `Checks.Name` (`pg`, `vm`, `role`), or
+    /// The group that the check belongs to: a raw value of `HealthChecks.Name` (`pg`, `vm`, `role`), or
     /// `readiness`.
     public var group: String
     public var name: String
@@ -48,7 +48,7 @@ extension Node {
     /// Returns the latest results of all health checks and readiness checks of this member.
     public func checkList(at now: Instant) -> [MemberCheck] {
         let checks = checks
-        func listed(_ lines: [CheckLine], as group: Checks.Name, since: Instant?) -> [MemberCheck] {
+        func listed(_ lines: [CheckLine], as group: HealthChecks.Name, since: Instant?) -> [MemberCheck] {
             let list = lines.map {
                 MemberCheck(
                     node: me.name, group: group.rawValue, name: $0.name, isPassing: $0.isPassing,
@@ -72,7 +72,7 @@ extension Node {
                 unproven + passed.map { ($0.0, "the last result of this check is too old") }, []
             )
         }
-        unproven += (readiness.found ?? []).filter(isEverybodys).map {
+        unproven += (readiness.found ?? []).filter(isSharedServiceOutage).map {
             (
                 $0.check,
                 "the cause may be outside this member, because no other member is known to pass this "

@@ -25,7 +25,7 @@ extension Node {
             dataState: store.data.state, state: memberState, role: memberRole,
             streaming: postgres.report?.streaming ?? false,
             frozenTerm: store.data.frozenTerm, agentVersion: settings.agentVersion)
-        report.position = postgres.report?.position ?? postgres.report?.settled
+        report.position = postgres.report?.position ?? postgres.report?.finalWALPosition
         report.replayed = postgres.report?.replayed
         report.endInFiles = postgres.report?.endInFiles
         report.replayMilliseconds = replay.expected?.milliseconds
@@ -38,8 +38,8 @@ extension Node {
         // reported only if it lasts a second or more.
         let isBriefWrite = decision.rule == Rule.recordOnItsWay.name && now - ruleSince < .seconds(1)
         let wait = isBriefWrite && isServing ? nil : decision.reason
-        report.reason = graveError ?? wait ?? openingObstacle ?? healthWarning ?? standbyObstacle
-        if namesUnfollowedSource { report.reason = graveError ?? sourceRefusal }
+        report.reason = seriousError ?? wait ?? openingObstacle ?? healthWarning ?? standbyObstacle
+        if namesUnfollowedSource { report.reason = seriousError ?? sourceRefusal }
         report.reasonCode = report.reason.map { isKeptBehind && $0 == postgresRefusal ? .keptBehind : .other }
         report.sourceHosts = sourceHostsToTell
         report.primaryFault = health.primaryFault
@@ -56,13 +56,13 @@ extension Node {
         if let wanted = settings.wantedRegion, let document, wanted != document.primaryRegion {
             report.wantedRegion = wanted
         }
-        tellSlots(&report)
-        tellReadiness(&report)
+        addSlotState(&report)
+        addReadinessToReport(&report)
         report.securityRevision = securityRevision
         report.showsOwnCertificate = postgres.report?.showsOwnCertificate
         report.archivedUpTo = archiving.upTo
         report.upgrade = upgradeProgress
-        report.keepPositions(of: systemToTell)
+        report.keepPositions(of: reportedSystemIdentifier)
         report.serving = isServing
         let failures = checks.failures(at: now)
         if !failures.isEmpty {
@@ -88,7 +88,7 @@ extension Node {
     public var roleForOthers: MemberRole? {
         if view.isWitness { return .witness }
         guard fence.report != nil, postgres.report != nil else { return nil }
-        if isOpen || writesSinceBefore { return .primary }
+        if isOpen || writesUnderPreviousEpoch { return .primary }
         if isLeader, fence.armedEpoch == raft.term, !switchover.isRunning { return nil }
         return postgres.state == .standby ? .replica : MemberRole.none
     }
@@ -107,7 +107,7 @@ extension Node {
         if foreignSystem != nil || postgres.report?.unusable != nil && store.data.state != .cloning {
             return .failed
         }
-        if isStopping, !fence.isAlive { return .stopped }
+        if isStopping, !fence.isPostgresAlive { return .stopped }
         if fence.isSuspended { return .fenced }
         if postgresFailure != nil || namesUnfollowedSource { return .failed }
         switch store.data.state {

@@ -43,7 +43,7 @@ extension Node {
 
     /// Returns all reachable standbys except `nearest`. The proxy needs them because a query cancel request
     /// that arrives at this node may be meant for a session on any standby.
-    public func heardStandbys(besides nearest: Member?) -> [Member] {
+    public func reachableStandbys(besides nearest: Member?) -> [Member] {
         guard let document else { return [] }
         return document.members.filter { member in
             member.kind == .data && member.id != nearest?.id
@@ -69,7 +69,7 @@ extension Node {
         guard let position = report.position, position.timeline != document?.primary?.timeline else {
             return report
         }
-        return document?.standing(of: position) == .diverged ? nil : report
+        return document?.historyRelation(of: position) == .diverged ? nil : report
     }
 
     /// Returns the sort key by which `standbyForReads` ranks a standby. A lower key is better.

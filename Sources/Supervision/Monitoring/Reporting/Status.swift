@@ -5,13 +5,13 @@ extension Node {
     /// Returns the state of the cluster as this node sees it. The report contains ages instead of timestamps,
     /// because `Node` has no wall clock. The daemon adds the timestamps afterwards.
     public func status(at now: Instant) -> StatusReport {
-        var report = unjudgedStatus(at: now)
+        var report = statusWithoutProblems(at: now)
         report.problems = problems(in: report)
         return report
     }
 
     /// Returns the status without its list of problems. That list is derived from this result.
-    func unjudgedStatus(at now: Instant) -> StatusReport {
+    func statusWithoutProblems(at now: Instant) -> StatusReport {
         var report = plainStatus(at: now)
         if !report.writable { report.blockages = blockages(report) }
         return report
@@ -22,14 +22,14 @@ extension Node {
         report.term = raft.term
         report.leader = heardLeader?.name
         report.rule = decision.rule
-        report.reason = graveError ?? forsakenReason ?? decision.reason ?? openingObstacle
+        report.reason = seriousError ?? noMajorityAdvice ?? decision.reason ?? openingObstacle
         guard let document else { return report }
         report.document = raft.hard.committedVersion
         report.systemIdentifier = document.systemIdentifier.map(String.init)
         report.primaryRegion = document.primaryRegion
         report.timeline = document.primary?.timeline
         report.paused = document.pause != nil
-        report.pausedMillisecondsLeft = pauseLeft?.milliseconds
+        report.pausedMillisecondsLeft = failover.pauseLeft(at: self.now)?.milliseconds
         report.overrides = document.overrides
         report.scheduled = document.scheduled
         (report.readOnly, report.diskReadOnlyAt) = (document.fullDisk, document.diskReadOnlyAt)
@@ -42,7 +42,7 @@ extension Node {
         (report.primary, report.source) = (openPrimary?.name, sourceStatus)
         if isOpen {
             report.writable = writableUntil.map { now < $0 } ?? false
-            report.reason = report.reason ?? healthWarning ?? writesStandStill
+            report.reason = report.reason ?? healthWarning ?? notWritableReason
             report.leaseLeftMilliseconds = fence.report.map { max(0, ($0.deadline - now).milliseconds) }
         } else if openPrimary != nil {
             report.writable = freshBeacon?.writable ?? false
@@ -61,7 +61,7 @@ extension Node {
         peers.beacon.map { max(.zero, raft.timings.lease - (now - $0.at)) }
     }
 
-    private func synchronous(_ document: ClusterDocument) -> StatusReport.Synchronous {
+    private func synchronous(_ document: ClusterDocument) -> StatusReport.SynchronousStatus {
         let durability = document.durability
         guard durability.isQuorum else { return .init(mode: durability.mode.rawValue, standbys: [], need: 0) }
         // A standby that is being added to the synchronous standbys is not shown until that change is
@@ -75,9 +75,10 @@ extension Node {
     }
 
     /// Summarizes the health checks in a member's report. If there is no report, all checks count as failing.
-    private static func checks(of report: MemberReport?) -> StatusReport.Checks {
-        let all = Checks.Name.allCases.map(\.rawValue)
-        return StatusReport.Checks(total: all.count, failing: report.map { $0.failingChecks ?? [] } ?? all)
+    private static func checks(of report: MemberReport?) -> StatusReport.CheckSummary {
+        let all = HealthChecks.Name.allCases.map(\.rawValue)
+        return StatusReport.CheckSummary(
+            total: all.count, failing: report.map { $0.failingChecks ?? [] } ?? all)
     }
 
     private func readinessFaults(of member: MemberID, _ report: MemberReport?) -> [ReadinessFault] {
@@ -97,12 +98,12 @@ extension Node {
     /// Builds the status entry of one member. `primary` is the name of the current primary, if there is one.
     private func line(
         _ member: Member, _ document: ClusterDocument, _ primary: String?, at now: Instant
-    ) -> StatusReport.Line {
+    ) -> StatusReport.MemberStatus {
         let heard =
             member.id == me
-            ? HeardReport(member: me, report: ownReport(), at: now) : peers.report(of: member.id)
+            ? ReceivedMemberReport(member: me, report: ownReport(), at: now) : peers.report(of: member.id)
         let reachable = member.id == me || isReachable(member.id)
-        var line = StatusReport.Line(
+        var line = StatusReport.MemberStatus(
             name: member.id.name, state: reachable ? heard?.report.state ?? .joining : .unreachable,
             role: heard?.report.role ?? .none, region: member.region,
             voter: document.voters.contains(member.id),

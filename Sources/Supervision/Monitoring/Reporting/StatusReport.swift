@@ -5,14 +5,14 @@ public import Consensus
 public struct StatusReport: Hashable, Codable, Sendable {
     /// The state of synchronous replication: the mode, the synchronous standbys, and how many of those
     /// standbys must confirm each commit (`need`).
-    public struct Synchronous: Hashable, Codable, Sendable {
+    public struct SynchronousStatus: Hashable, Codable, Sendable {
         public var mode: String
         public var standbys: [String]
         public var need: Int
     }
 
     /// A summary of one member's health checks.
-    public struct Checks: Hashable, Codable, Sendable {
+    public struct CheckSummary: Hashable, Codable, Sendable {
         public var total: Int
         public var passing: Int
         /// The names of the failing checks. The possible names are `pg`, `vm` and `role`.
@@ -26,7 +26,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
     }
 
     /// The status of one member, which is one row in the table of `matriarch status`.
-    public struct Line: Hashable, Codable, Sendable {
+    public struct MemberStatus: Hashable, Codable, Sendable {
         public var name: String
         public var state: MemberState
         public var role: MemberRole
@@ -35,7 +35,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
         public var voter: Bool
         public var address: String
         public var postgresPort = 5433
-        public var checks: Checks
+        public var checks: CheckSummary
         public var timeline: Timeline?
         public var lsn: LSN?
         public var lagBytes: UInt64?
@@ -124,7 +124,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
 
         public init(
             name: String, state: MemberState, role: MemberRole, region: String, voter: Bool, address: String,
-            checks: Checks, reachable: Bool, createdSeconds: Int64
+            checks: CheckSummary, reachable: Bool, createdSeconds: Int64
         ) {
             self.name = name
             self.state = state
@@ -147,8 +147,8 @@ public struct StatusReport: Hashable, Codable, Sendable {
     public var primary: String?
     public var writable: Bool
     public var paused: Bool
-    public var synchronous: Synchronous
-    public var members: [Line]
+    public var synchronous: SynchronousStatus
+    public var members: [MemberStatus]
     /// The name of the node that produced this report.
     public var node: String
     public var leaseLeftMilliseconds: Int64?
@@ -161,17 +161,17 @@ public struct StatusReport: Hashable, Codable, Sendable {
     public var rule: String
     public var reason: String?
     /// The occasions on which an operator forced an action and accepted that data might be lost.
-    public var overrides: [Override]?
+    public var overrides: [OperatorOverride]?
     /// The version of the cluster document (the cluster's shared state) on which this report is based; nil if
     /// the node has no document yet.
     public var document: Version?
     /// The reasons why clients cannot write, with their remedies; nil while the cluster is writable.
-    public var blockages: [Explanation.Blockage]?
+    public var blockages: [ClusterExplanation.WriteBlocker]?
     /// The state of the cluster's security features, such as TLS. It is nil in a cluster that was created by
     /// release 0.2, until an operator enables one of these features.
     public var security: SecurityStatus?
     /// The progress of WAL archiving; nil while WAL is not being archived.
-    public var archive: ArchiveNews?
+    public var archive: ArchiveStatus?
     /// The state of the backups in the first repository; nil until an operator configures backups.
     public var backup: BackupStatus?
     public var secondBackup: BackupStatus?
@@ -213,7 +213,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
         term = 0
         writable = false
         paused = false
-        synchronous = Synchronous(mode: "off", standbys: [], need: 0)
+        synchronous = SynchronousStatus(mode: "off", standbys: [], need: 0)
         members = []
         rule = "none"
     }
@@ -258,7 +258,7 @@ extension StatusReport {
     }
 }
 
-extension StatusReport.Line {
+extension StatusReport.MemberStatus {
     public func encode(to encoder: any Encoder) throws {
         var keys = encoder.container(keyedBy: CodingKeys.self)
         try keys.encode(name, forKey: .name)
@@ -317,7 +317,7 @@ extension StatusReport {
 
     /// Returns a member that is making progress with a slow operation, such as WAL replay, or nil if there is
     /// none. Only the Raft leader, the target of a switchover and the member called `name` are considered.
-    public func progressing(or name: String? = nil) -> Line? {
+    public func progressing(or name: String? = nil) -> MemberStatus? {
         members.first { $0.isProgressing == true && [leader, switchoverTo, name].contains($0.name) }
     }
 

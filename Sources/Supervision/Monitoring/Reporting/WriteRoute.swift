@@ -10,7 +10,7 @@ extension Node {
     ///
     /// The current term is deliberately not used, so that sessions survive when the same primary is
     /// re-elected.
-    public var servedEpoch: Term? { isOpen || writesSinceBefore ? view.lineage?.epoch : nil }
+    public var servedEpoch: Term? { isOpen || writesUnderPreviousEpoch ? view.lineage?.epoch : nil }
 
     /// Whether the local primary is about to stop, and so accepts no new clients while its open transactions
     /// may still commit.
@@ -52,7 +52,7 @@ extension Node {
                     isSwitchover: drainsUntil != nil)
             }
         }
-        if holdsPrimacy || switchover.isRunning {
+        if isCurrentPrimary || switchover.isRunning {
             return .hold(reason: "the primary is not accepting clients")
         }
         guard let awaited = awaitedPrimary else { return routeElsewhere() }

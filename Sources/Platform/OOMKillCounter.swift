@@ -1,0 +1,14 @@
+/// Reads statistics about the kernel's out-of-memory (OOM) killer.
+public enum OOMKillCounter {
+    /// The number of processes that the OOM killer has killed since boot, or nil if /proc/vmstat does not
+    /// provide the number.
+    public static var kills: UInt64? {
+        guard let text = try? Files.readText("/proc/vmstat", limit: 1 << 16) else { return nil }
+        return kills(in: text)
+    }
+
+    static func kills(in vmstat: String) -> UInt64? {
+        let line = vmstat.split(separator: "\n").first { $0.hasPrefix("oom_kill ") }
+        return line?.split(separator: " ").last.flatMap { UInt64($0) }
+    }
+}
