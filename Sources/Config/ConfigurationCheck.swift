@@ -214,7 +214,8 @@ struct ConfigurationCheck {
             contradiction(
                 ["heartbeat_interval", "lease_duration"],
                 """
-                the heartbeat interval is too long for a lease of \(UnitValueFormat.text(timings.lease)). Three \
+                the heartbeat interval is too long for a lease of \
+                \(UnitValueFormat.text(timings.lease)). Three \
                 lost heartbeats would leave \(left) to renew the lease. Increase lease_duration, or set \
                 heartbeat_interval to at most \(longest)ms
                 """)

@@ -209,7 +209,8 @@ extension SettingKind where Value: RawRepresentable & CaseIterable, Value.RawVal
                     ? BooleanParser.read(text) : BooleanParser.words[text.lowercased()]
                 guard let value = Value(rawValue: truth.map { $0 ? "on" : "off" } ?? text.lowercased()) else {
                     throw .bad(
-                        "the value must be one of \(allowed)\(SpellingSuggestion.suggestion(for: text, among: names))"
+                        "the value must be one of "
+                            + "\(allowed)\(SpellingSuggestion.suggestion(for: text, among: names))"
                     )
                 }
                 return value

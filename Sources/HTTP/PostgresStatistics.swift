@@ -37,8 +37,8 @@ public struct PostgresStatistics: Sendable {
     let replication: [StatReplicationRow]
     /// The lines of the current timeline's history file.
     let history: [TimelineHistoryLine]
-    /// For each statistics view in `StatisticsViewMetrics.all`, the rows that its query returned and the same rows in
-    /// Prometheus' text format.
+    /// For each statistics view in `StatisticsViewMetrics.all`, the rows that its query returned and the same
+    /// rows in Prometheus' text format.
     private let views: [(rows: [[String?]], text: [UInt8])]
     /// Called on every scrape, so that the agent knows that somebody reads the statistics and keeps them
     /// fresh.

@@ -169,7 +169,8 @@ struct StatusPage {
         let whole = NumberFormatting.fixed(report.leaseSeconds, 1)
         return """
             <div><dt>Time left on the primary's lease</dt><dd><meter id="lease" min="0" max="\(whole)" low="\
-            \(NumberFormatting.fixed(report.leaseSeconds / 2, 1))" value="\(left)" data-left="\(left)"></meter>\
+            \(NumberFormatting.fixed(report.leaseSeconds / 2, 1))" value="\(left)" \
+            data-left="\(left)"></meter>\
             <span id="lease-left">\(left) s</span></dd></div>
             """
     }

@@ -22,8 +22,8 @@ enum LinkCloseReason: Equatable, CustomStringConvertible {
     }
 }
 
-/// The callbacks through which a `PeerLink` reports to the `PeerNetwork` that owns it. The owner may close the
-/// link during any callback.
+/// The callbacks through which a `PeerLink` reports to the `PeerNetwork` that owns it. The owner may close
+/// the link during any callback.
 protocol LinkOwner: AnyObject {
     /// Decides whether to accept the peer, based on the hello frame in which the peer identifies itself.
     func checkHello(_ hello: HelloFrame, on link: PeerLink) -> HelloVerdict
@@ -141,8 +141,8 @@ final class PeerLink {
         refreshInterest()
     }
 
-    /// Closes the link, and notifies its owner. If `finalShutdownAction` is given, first sends that refusal reason to
-    /// the peer, provided that the write does not block.
+    /// Closes the link, and notifies its owner. If `finalShutdownAction` is given, first sends that refusal
+    /// reason to the peer, provided that the write does not block.
     func end(_ end: LinkCloseReason, farewell: RefusalReason? = nil) {
         guard phase != .ended else { return }
         if isTalking {

@@ -64,7 +64,8 @@ public final class FileLock: Sendable {
 extension Files {
     /// Takes an exclusive lock on a file, without waiting. Creates the file if it does not exist.
     ///
-    /// - Throws: `FileLock.AlreadyLockedError` if another process holds the lock, or `SystemError` for any other failure.
+    /// - Throws: `FileLock.AlreadyLockedError` if another process holds the lock, or `SystemError` for any
+    ///   other failure.
     public static func lock(_ path: String) throws -> FileLock {
         try FileLock.take(path, flags: O_RDWR | O_CREAT)
     }
@@ -72,7 +73,8 @@ extension Files {
     /// Takes an exclusive lock on a directory, without waiting. The directory itself is locked, so no lock
     /// file is created.
     ///
-    /// - Throws: `FileLock.AlreadyLockedError` if another process holds the lock, or `SystemError` for any other failure.
+    /// - Throws: `FileLock.AlreadyLockedError` if another process holds the lock, or `SystemError` for any
+    ///   other failure.
     public static func lockDirectory(_ path: String) throws -> FileLock {
         try FileLock.take(path, flags: O_RDONLY | O_DIRECTORY)
     }

@@ -144,8 +144,8 @@ public enum ProcessTable {
     /// as its own working directory.
     ///
     /// - Returns: The number of processes that were signalled.
-    /// - Throws: `SurvivingProcessesError` if processes remain at the deadline. The caller must then assume that Postgres
-    ///   is still alive.
+    /// - Throws: `SurvivingProcessesError` if processes remain at the deadline. The caller must then assume
+    ///   that Postgres is still alive.
     @discardableResult
     public static func killAll(inDirectory directory: String, uid: UInt32, until deadline: Deadline) throws
         -> Int

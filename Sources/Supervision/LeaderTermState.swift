@@ -20,9 +20,9 @@ struct LeaderTermState: Sendable {
     /// Monitors the standbys that stream from another standby because of the tag `replicatefrom`.
     /// `RelayMonitor` tracks problems by region, so each of these standbys is entered as a region of its own.
     var cascades = RelayMonitor()
-    /// The time since which this leader's committed cluster documents have contained an `AccessRuleTransition`,
-    /// which marks a change of the pg_hba.conf rules in progress. It is nil while there is no
-    /// `AccessRuleTransition`.
+    /// The time since which this leader's committed cluster documents have contained an
+    /// `AccessRuleTransition`, which marks a change of the pg_hba.conf rules in progress. It is nil while
+    /// there is no `AccessRuleTransition`.
     private(set) var passageSince: Instant?
 
     init(term: Term, startedAt: Instant, detectedAt: Instant, lastHeard: Instant) {

@@ -1,7 +1,7 @@
 import Consensus
 
-/// Updates the parts of the node when an order starts or finishes. An order (`PostgresOperation`) is an operation
-/// that the agent runs on the local Postgres, such as a start, a promotion or a clone.
+/// Updates the parts of the node when an order starts or finishes. An order (`PostgresOperation`) is an
+/// operation that the agent runs on the local Postgres, such as a start, a promotion or a clone.
 extension Node {
     mutating func start(_ order: PostgresOperation) {
         switch order {

@@ -7,9 +7,9 @@ public import Consensus
 /// `step` applies one event, evaluates the rules until they have nothing more to do, and returns the effects
 /// that the caller must carry out.
 ///
-/// A node consists of parts, such as `Fence` and `PostgresJobs`. Rules can read the whole node. Each part is changed
-/// only by the methods in its own file, and has no access to the node. This file and `Node+Orders.swift` pass
-/// each event to the parts that it concerns.
+/// A node consists of parts, such as `Fence` and `PostgresJobs`. Rules can read the whole node. Each part is
+/// changed only by the methods in its own file, and has no access to the node. This file and
+/// `Node+Orders.swift` pass each event to the parts that it concerns.
 public struct Node: Sendable {
     public private(set) var settings: NodeSettings
     let me: MemberID
@@ -54,7 +54,8 @@ public struct Node: Sendable {
     var relocation: VoterAddressChange
     var switchover = Switchover()
     var sessionMove: ClientSessionHandover?
-    /// The number of commands (`SessionMoveCommand`) that this node has sent to the proxies to move client sessions.
+    /// The number of commands (`SessionMoveCommand`) that this node has sent to the proxies to move client
+    /// sessions.
     var moveOrders: UInt64 = 0
     var rejoin = RejoinState()
     var syncReplication = SyncReplicationTracker()
@@ -75,8 +76,8 @@ public struct Node: Sendable {
     private var fitness = LeaderEligibility.unfit
     private var pulse: RetryTimer
     private var hasExited = false
-    /// The time at which the caller must deliver the next `.tick` event. This value and `stateSequence` are stored
-    /// rather than computed, because the caller reads both after every step.
+    /// The time at which the caller must deliver the next `.tick` event. This value and `stateSequence` are
+    /// stored rather than computed, because the caller reads both after every step.
     public private(set) var nextWake: Instant
     /// The state file's write numbers for this run of the agent: the number found at the start, and the
     /// newest on disk. Every message carries them, so that peers can detect a member restored from a

@@ -17,8 +17,8 @@ extension RulePhase {
 
     /// These phases come first, so that nothing can delay the fencing of a primary.
     private static let protection: [RulePhase] = [
-        // Beside the rules: `sendDuplicateHeartbeat` and `seekVerdict` call the peers of an excluded member, and
-        // `reportFitness` tells Raft whether this member may stand for election.
+        // Beside the rules: `sendDuplicateHeartbeat` and `seekVerdict` call the peers of an excluded member,
+        // and `reportFitness` tells Raft whether this member may stand for election.
         RulePhase(
             "check the guard and this machine's identity",
             [
@@ -30,7 +30,8 @@ extension RulePhase {
         RulePhase(
             "fence a primary that has lost its term", assumes: [.guardHasReported, .notExcluded],
             [.leftInVain, .overthrown, .promotionAbandoned, .leaseEnding, .disarmTheDead]),
-        // Beside the rules: `broadcastReportToVoters` and `giveHeadStart` let a suspended primary campaign first.
+        // Beside the rules: `broadcastReportToVoters` and `giveHeadStart` let a suspended primary campaign
+        // first.
         RulePhase(
             "kill or wake a suspended primary", assumes: [.noDeposedPrimary],
             [.suspendedKill, .suspendedCampaign, .suspendedResume, .wake, .suspended]),
@@ -143,8 +144,8 @@ extension RulePhase {
                 .deferStart, .startFrozen, .awaitDisk, .freeze, .endDelay, .clearReplay, .readLogEnd,
                 .raiseSettings, .heldFrozen,
             ]),
-        // Beside the rules: `countFrozen` notes when a majority has answered, `enforcePromotionTimeout` times the
-        // promotion out, and `callRoll` shortens the wait after all machines have booted.
+        // Beside the rules: `countFrozen` notes when a majority has answered, `enforcePromotionTimeout` times
+        // the promotion out, and `callRoll` shortens the wait after all machines have booted.
         RulePhase(
             "choose and promote a new primary", assumes: [.followerIsNotFrozen],
             [

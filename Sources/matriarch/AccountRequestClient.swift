@@ -4,8 +4,8 @@ import Platform
 import Postgres
 
 /// Asks an agent to execute a request that manages roles or databases, so that the user needs no Postgres
-/// password. The request is sent as a series of `AccountRequestMessage` messages: the first obtains a ticket, and the
-/// others start the work and poll for its result.
+/// password. The request is sent as a series of `AccountRequestMessage` messages: the first obtains a ticket,
+/// and the others start the work and poll for its result.
 struct AccountRequestClient {
     /// A function that sends one step to the local agent and returns the reply, or nil if that agent cannot
     /// be asked.
@@ -83,8 +83,8 @@ struct AccountRequestClient {
 }
 
 extension AgentClient {
-    /// Sends an `AccountRequestMessage` or a `SessionRelayRequest` to the local agent. Returns the reply, or nil if that agent
-    /// cannot be asked.
+    /// Sends an `AccountRequestMessage` or a `SessionRelayRequest` to the local agent. Returns the reply, or
+    /// nil if that agent cannot be asked.
     func progress(after step: some Encodable) -> AccountRequestReply? {
         guard let payload = try? JSON.text(of: step) else { return nil }
         let reply = ask(

@@ -8,7 +8,7 @@ enum Manual {
         "install": [
             "On each machine", "The secret", "The settings", "Start", "Passwords", "Remove",
         ],
-        // Also in Tests/ClusterTests/ManagerTests.swift, against Patroni and repmgr.
+        // Also in Tests/ClusterTests/Migration/ManagerTests.swift, against Patroni and repmgr.
         "migrate": [
             "1. Prepare", "Patroni", "repmgr", "3. Adopt the primary", "4. Adopt each standby",
             "5. Afterwards",

@@ -25,7 +25,10 @@ import Testing
                 for rule in assumption.ensuredBy {
                     #expect(
                         try Self.position(of: rule) < start,
-                        "\(rule.name) must precede the phase '\(phase.name)', which assumes: \(assumption.text)"
+                        """
+                        \(rule.name) must precede the phase '\(phase.name)', \
+                        which assumes: \(assumption.text)
+                        """
                     )
                 }
             }

@@ -59,7 +59,7 @@ struct RulePrecedence: Sendable {
             .switchoverAwaitTarget, before: .switchoverClose,
             otherwise: "clients are held for a target that can't take over yet"),
         .init(
-            .awaitSessions, before: .switchoverStop, otherwise: "Postgres stops before sessions have drained"),
+            .awaitSessions, before: .switchoverStop, otherwise: "Postgres stops before the drain ends"),
         .init(
             .switchoverClose, before: .switchoverStop,
             otherwise: "Postgres stops while clients are routed to it"),
@@ -92,6 +92,6 @@ struct RulePrecedence: Sendable {
         .init(.markRewinding, before: .diverged, otherwise: "data that could be rewound is cloned"),
         .init(.diverged, before: .follow, otherwise: "a standby with diverged WAL streams from the primary"),
         .init(
-            .aheadOfPrimary, before: .follow, otherwise: "a standby streams from a primary that has less WAL"),
+            .aheadOfPrimary, before: .follow, otherwise: "a standby follows a primary with less WAL"),
     ]
 }

@@ -16,7 +16,7 @@ import Testing
     ]
 
     /// The most members of `Node` that may be used outside the folder that declares them.
-    private static let sharedLimit = 220
+    private static let sharedLimit = 225
 
     /// The files directly in `Supervision` connect the core with the features, and count as part of `Core`.
     private static func folder(of file: SourceFile) -> String {

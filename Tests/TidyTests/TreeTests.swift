@@ -17,12 +17,14 @@ import Testing
         }
     }
 
-    /// Types and functions, also those inside extensions: a file is often used without its type being named.
+    /// Types, functions and rules, also inside extensions: a file is often used without its type being named.
     private static func declaredNames(in file: SourceFile) -> [String] {
         let kinds = ["struct ", "class ", "enum ", "protocol ", "typealias ", "func "]
         let declaration =
             #/\s{0,4}(?:@\S+\s+)*(?:[a-z]+\s+)*(?:struct|class|enum|protocol|typealias|func)\s+(\w+)/#
-        return file.codeLines(with: kinds).compactMap { $0.prefixMatch(of: declaration).map { String($0.1) } }
+        let rules = file.codeLines(with: [" = Rule("]).compactMap { $0.firstMatch(of: #/let (\w+)/#)?.1 }
+        let others = file.codeLines(with: kinds).compactMap { $0.prefixMatch(of: declaration)?.1 }
+        return (rules + others).map(String.init)
     }
 
     private static func words(of file: SourceFile) -> Set<String> {

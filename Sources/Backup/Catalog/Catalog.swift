@@ -102,7 +102,8 @@ public struct BackupCatalog: Hashable, Sendable {
     /// A period during which the cluster had this catalog's system identifier. A major upgrade, or its
     /// rollback, starts a new period.
     struct SystemIdentifierPeriod: Hashable, Sendable {
-        /// pgBackRest's sequence number for the period's archive directory (`PgBackRestSystemInfo.Archive.number`).
+        /// pgBackRest's sequence number for the period's archive directory
+        /// (`PgBackRestSystemInfo.Archive.number`).
         let number: Int
         /// The time at which the period's last WAL segment was archived.
         let end: Int64

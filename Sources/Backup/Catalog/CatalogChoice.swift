@@ -34,8 +34,10 @@ extension BackupCatalog {
     public func spans(besides chosen: BackupCatalog?) -> String {
         versions.filter { $0.systemIdentifier != chosen?.systemIdentifier }.flatMap { one in
             one.spans.suffix(1).map {
-                "; the backups of PostgreSQL \(one.version) cover \(BackupTimeFormatter.time($0.from.time)) to "
-                    + "\(BackupTimeFormatter.time($0.to.time)) UTC (use `matriarch restore --major \(one.version)`)"
+                "; the backups of PostgreSQL \(one.version) cover "
+                    + "\(BackupTimeFormatter.time($0.from.time)) to "
+                    + "\(BackupTimeFormatter.time($0.to.time)) UTC (use "
+                    + "`matriarch restore --major \(one.version)`)"
             }
         }.joined()
     }

@@ -4,8 +4,8 @@ internal import Postgres
 internal import Supervision
 
 /// Uses pg_waldump to read the transactions in the archived WAL after the LSN at which a restore stopped.
-/// `MissedCommitDetector` uses their timestamps to check that the restore missed no commit from before its target
-/// time.
+/// `MissedCommitDetector` uses their timestamps to check that the restore missed no commit from before its
+/// target time.
 struct UnrestoredWALReader {
     private let restore: Restore
     private let segmentBytes: UInt64

@@ -75,8 +75,8 @@ public enum HistoryEntry: Hashable, Sendable {
     /// count as part of the takeover.
     private static let aftermath = 30.0
 
-    /// Groups the events of each takeover into one `TakeoverSummary`. An event that is not routine, such as a warning,
-    /// also remains a separate entry, so that the operator does not miss it.
+    /// Groups the events of each takeover into one `TakeoverSummary`. An event that is not routine, such as a
+    /// warning, also remains a separate entry, so that the operator does not miss it.
     public static func folded(_ events: [LoggedEvent]) -> [HistoryEntry] {
         let times = events.map(\.seconds)
         var stories: [Int: TakeoverSummary] = [:]

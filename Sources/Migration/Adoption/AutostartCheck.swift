@@ -38,8 +38,8 @@ struct AutostartCheck {
             .last { $0.hasSuffix(".service") }.map(String.init)
     }
 
-    /// Returns the properties `MainPID`, `RestartRequest` and `UnitFileState` of a systemd unit. The result is empty
-    /// if systemd does not answer.
+    /// Returns the properties `MainPID`, `RestartRequest` and `UnitFileState` of a systemd unit. The result
+    /// is empty if systemd does not answer.
     private static func properties(of unit: String) -> [String: String] {
         let answer = try? ChildProcess.run(
             "/bin/systemctl", ["show", "--property=MainPID,Restart,UnitFileState", "--", unit],

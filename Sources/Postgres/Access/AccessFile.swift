@@ -7,7 +7,8 @@ internal import Supervision
 /// Include directives and `@file` name lists are replaced by the contents of the files that they refer to.
 public struct AccessFile: Hashable, Codable, Sendable {
     /// Maps a run of lines in the flattened text back to their source file. Line `start` of the text is line
-    /// `line` of `file`, and the following lines correspond in the same way until the next `SourceLineMapping`.
+    /// `line` of `file`, and the following lines correspond in the same way until the next
+    /// `SourceLineMapping`.
     private struct SourceLineMapping: Hashable, Codable {
         let start: Int
         let file: String

@@ -5,17 +5,17 @@ internal import Supervision
 /// Unix socket (docs/internals/access.md: Local clients of a member without data).
 ///
 /// An *alias* is a loopback address from which the proxy connects to Postgres, so that pg_hba.conf can tell
-/// which *class* (range of client addresses, see `ClientAddressClasses`) the client belongs to. A local client of a
-/// member without Postgres belongs to two classes: that of its loopback address, and that of the member's own
-/// address. Such a client gets a separate alias, which has the rules of both classes.
+/// which *class* (range of client addresses, see `ClientAddressClasses`) the client belongs to. A local
+/// client of a member without Postgres belongs to two classes: that of its loopback address, and that of the
+/// member's own address. Such a client gets a separate alias, which has the rules of both classes.
 package struct LocalClientAliases {
     private static let mostBytes = 100 << 10
 
     /// The contents of the file that the proxy reads. Each line has a member name, a loopback network and an
     /// alias.
     private(set) var text = ""
-    /// The pg_hba.conf lines for the aliases that this type adds to those of `ClientAddressClasses`. The rules for
-    /// each alias are followed by a `reject` line for that alias.
+    /// The pg_hba.conf lines for the aliases that this type adds to those of `ClientAddressClasses`. The
+    /// rules for each alias are followed by a `reject` line for that alias.
     private(set) var hbaLines: [String] = []
 
     package static func file(_ instance: PostgresInstance) -> String {

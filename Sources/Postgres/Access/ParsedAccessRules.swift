@@ -22,7 +22,8 @@ package struct ParsedAccessRules {
         }
         if Set(rules.compactMap(\.hostName)).count > HostAddressCache.mostNames {
             throw AccessError(
-                "rules may have at most \(HostAddressCache.mostNames) host names: use network addresses instead"
+                "rules may have at most \(HostAddressCache.mostNames) host "
+                    + "names: use network addresses instead"
             )
         }
         if rules.isEmpty {

@@ -12,9 +12,9 @@ struct DefaultSettings {
     /// requests from the upstream server.
     private static let streamKey = "matriarch.stream_timeout"
 
-    /// The name of a marker setting. The marker is in the agent's file while `PreservedAdoptedSettings` holds a
-    /// `max_slot_wal_keep_size`, which `matriarch adopt` of release 0.4 stored there. That stored value takes
-    /// precedence over postgresql.conf.
+    /// The name of a marker setting. The marker is in the agent's file while `PreservedAdoptedSettings` holds
+    /// a `max_slot_wal_keep_size`, which `matriarch adopt` of release 0.4 stored there. That stored value
+    /// takes precedence over postgresql.conf.
     private static let keptKey = "matriarch.kept_slot_limit"
     private static let slotLimitKey = "max_slot_wal_keep_size"
 

@@ -7,8 +7,8 @@ internal import Platform
 /// SYSTEM takes precedence over all files, so it must be replaced. The user's value is then saved in
 /// postgresql.auto.conf as `matriarch.NAME`, so that clones and rewinds copy both values together.
 package struct SettingOverrides {
-    /// The name of the file that holds the overrides. Postgres reads it because the file of `SlotCopyRegistry`
-    /// includes it.
+    /// The name of the file that holds the overrides. Postgres reads it because the file of
+    /// `SlotCopyRegistry` includes it.
     package static let fileName = "matriarch_overrides.conf"
 
     let instance: PostgresInstance

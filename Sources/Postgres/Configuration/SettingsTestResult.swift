@@ -216,7 +216,8 @@ extension PostgresInstance {
         } catch {
             return error.state == nil
                 ? nil
-                : "new sessions would fail with this setting: \(SharedLibraryLocator.withRemedy(error.message))"
+                : "new sessions would fail with this setting: "
+                    + "\(SharedLibraryLocator.withRemedy(error.message))"
         }
     }
 

@@ -47,8 +47,8 @@ struct PageScan {
 
     private let instance: PostgresInstance
     private let layout: ChecksumParameters
-    /// Whether to skip pages whose LSN is in `ChecksumParameters.recent`, because they may only be torn. Pages are never
-    /// skipped in a file that is already known to be damaged.
+    /// Whether to skip pages whose LSN is in `ChecksumParameters.recent`, because they may only be torn.
+    /// Pages are never skipped in a file that is already known to be damaged.
     private let sparesRecent: Bool
     private var directories: [String]
     private var files: [RelationFile]

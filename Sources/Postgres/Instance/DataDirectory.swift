@@ -43,7 +43,8 @@ package enum DataDirectory {
             throw PostgresError.refused(
                 directory,
                 "the data directory belongs to \(CurrentUser.name(of: owner)), but Postgres would run as "
-                    + "\(CurrentUser.name). If data_directory is right and no other server uses it, run: chown "
+                    + "\(CurrentUser.name). If data_directory is right and "
+                    + "no other server uses it, run: chown "
                     + "-R \(CurrentUser.name) \(directory.shellQuoted)"
             )
         }

@@ -32,8 +32,8 @@ public struct PostgresInstance: Hashable, Sendable {
     /// The configured name of the agent's superuser role. Once the data directory has a generated
     /// pg_ident.conf, the name in that file is used instead.
     public var adminRole: String
-    /// The operator's superuser role, which `FallbackLogin` tries when the agent's own role is locked out. If it
-    /// is nil, that fallback login is disabled.
+    /// The operator's superuser role, which `FallbackLogin` tries when the agent's own role is locked out. If
+    /// it is nil, that fallback login is disabled.
     public var operatorRole: String?
     /// Whether a connection pooler runs in front of Postgres. The pooler is paused while the primary changes.
     public var hasPooler = false
@@ -45,11 +45,11 @@ public struct PostgresInstance: Hashable, Sendable {
     public var backupProgram: String?
     /// The directory that keeps the output of failed programs. If it is nil, that output is not saved.
     public var logDirectory: String?
-    /// The path of the file in which `CollationCheckFile` records the last successful collation check. If it is
-    /// nil, nothing is recorded.
+    /// The path of the file in which `CollationCheckFile` records the last successful collation check. If it
+    /// is nil, nothing is recorded.
     public var collationFile: String?
-    /// A checksum of the cluster secret with which the agent started, as computed by `DataCopyOrigin.mark`. It
-    /// distinguishes secrets without revealing them.
+    /// A checksum of the cluster secret with which the agent started, as computed by `DataCopyOrigin.mark`.
+    /// It distinguishes secrets without revealing them.
     public var secretMark: String?
 
     public init(

@@ -33,8 +33,9 @@ struct PreviousDataDirectory {
         try finishMovingDataAside()
     }
 
-    /// Completes the move that `moveDataAside` began, also after an interruption. If `moveDataAside` was interrupted before it
-    /// created `tornMarker`, no file has moved yet, and the temporary directory is removed instead.
+    /// Completes the move that `moveDataAside` began, also after an interruption. If `moveDataAside` was
+    /// interrupted before it created `tornMarker`, no file has moved yet, and the temporary directory is
+    /// removed instead.
     func finishMovingDataAside() throws {
         guard Files.exists(partial) else { return }
         guard Files.exists(instance.tornMarker) else { return try Files.removeTree(partial) }

@@ -74,8 +74,8 @@ extension PostgresInstance {
         if binDirectory != other.binDirectory { try programsFile?.write(other.binDirectory) }
     }
 
-    /// Removes the `BinDirectoryRecord` if this node has no data. The function is for a node that belongs to no
-    /// cluster, where the binaries that an earlier cluster's upgrade recorded are no longer relevant.
+    /// Removes the `BinDirectoryRecord` if this node has no data. The function is for a node that belongs to
+    /// no cluster, where the binaries that an earlier cluster's upgrade recorded are no longer relevant.
     public func forgetProgramsOfRemovedData() throws {
         guard let path = programsFile?.path, Files.exists(path), DataDirectory.isAbsent(self),
             !Files.exists(adoptedDirectory)

@@ -26,8 +26,8 @@ public final class PostgresExecutor {
     /// The running operations that change the state of Postgres. While there are any, the poller keeps to its
     /// normal, slow interval, because each operation ends with a status report of its own.
     private var changing: Set<JobID> = [] { didSet { poller.suppressExtraPolls(!changing.isEmpty) } }
-    /// Cancels the `LeftoverWALArchiver` task, if one is running. That task archives the WAL that this member left
-    /// unarchived as a primary.
+    /// Cancels the `LeftoverWALArchiver` task, if one is running. That task archives the WAL that this member
+    /// left unarchived as a primary.
     private var rest = Cancellation()
     /// The function by which a standby fetches the primary's upgraded catalog files during a major upgrade.
     public var catalogArchives: CatalogArchiveSource?
@@ -116,8 +116,8 @@ public final class PostgresExecutor {
         }
     }
 
-    /// Whether `order` must cancel a running `LeftoverWALArchiver` task. That task needs `pg_wal` to stay as the
-    /// former primary left it.
+    /// Whether `order` must cancel a running `LeftoverWALArchiver` task. That task needs `pg_wal` to stay as
+    /// the former primary left it.
     private static func endsLeftoverWAL(_ order: PostgresOperation) -> Bool {
         switch order {
         case .follow, .freeze, .compareWAL: false
@@ -125,9 +125,9 @@ public final class PostgresExecutor {
         }
     }
 
-    /// Starts a `LeftoverWALArchiver` task, which archives the WAL that this member left unarchived as a primary. The
-    /// task runs in the background and does not delay the start operation, because other members may be
-    /// waiting for this standby.
+    /// Starts a `LeftoverWALArchiver` task, which archives the WAL that this member left unarchived as a
+    /// primary. The task runs in the background and does not delay the start operation, because other members
+    /// may be waiting for this standby.
     private func archiveLeftoverWAL() {
         let names = verified.takeUnarchived()
         if names.isEmpty { return }

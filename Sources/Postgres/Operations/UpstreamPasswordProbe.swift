@@ -27,8 +27,8 @@ struct UpstreamPasswordProbe {
     }
 
     /// Returns `order` with the password of each of its source servers replaced by the password that the
-    /// server accepts. A `follow` order is not changed, because `FollowUpstreamOperation` tests the passwords itself, and only
-    /// if the standby is not streaming.
+    /// server accepts. A `follow` order is not changed, because `FollowUpstreamOperation` tests the passwords
+    /// itself, and only if the standby is not streaming.
     func settled(in order: PostgresOperation) -> PostgresOperation {
         switch order {
         case .clone(var plan):

@@ -34,8 +34,8 @@ struct ReplayWatch {
         var isRereadingWAL: Bool { returns >= Self.leastReturns }
 
         /// Whether replay appears to have reached the end of the WAL. This is only a guess. A wrong guess
-        /// costs no more than a restart of Postgres, because `UnconnectableStandby.read` then determines the true
-        /// end.
+        /// costs no more than a restart of Postgres, because `UnconnectableStandby.read` then determines the
+        /// true end.
         var seemsFinal: Bool {
             (isRereadingWAL || sleeps >= Self.leastSleeps) && since.elapsed >= Self.timeout
         }

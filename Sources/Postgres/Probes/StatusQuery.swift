@@ -30,8 +30,8 @@ final class StatusQuery {
     private var tls: TLSDriftMonitor
     private var tuning = TuningWatch()
     private var replayWatch = ReplayWatch()
-    /// What the last query found for `PrimaryMaintenance` to repair on a primary: the agent's usual database is
-    /// unavailable, or a subscription commits without waiting for standbys.
+    /// What the last query found for `PrimaryMaintenance` to repair on a primary: the agent's usual database
+    /// is unavailable, or a subscription commits without waiting for standbys.
     private(set) var upkeep = (isBorrowing: false, hasWeakSubscriptions: false)
     private var refusalWarning = ThrottledWarning()
     private var silenceWarning = ThrottledWarning()
@@ -235,8 +235,9 @@ final class StatusQuery {
             histories: report.gate == .open ? histories(wal) : nil)
         let position = WALPosition(timeline: timeline, lsn: end)
         report.position = position
-        // `finalWALPosition` is the final end of the WAL. If the standby has received nothing since it started, pg_wal
-        // may hold WAL beyond `end`, unless the startup process is already waiting for more WAL.
+        // `finalWALPosition` is the final end of the WAL. If the standby has received nothing since it
+        // started, pg_wal may hold WAL beyond `end`, unless the startup process is already waiting for more
+        // WAL.
         guard report.gate == .closed else { return }
         guard facts.received != nil || report.hasReplayedAll else {
             report.endInFiles = endInFiles(on: timeline, segmentBytes: facts.segmentBytes, atLeast: end)

@@ -45,7 +45,8 @@ struct CatalogArchive {
 
     private static let listName = "links"
     private static let mostListBytes = 1 << 30
-    /// The `StorageLocation.name` of the main data directory. The name of every other `StorageLocation` is a tablespace's OID.
+    /// The `StorageLocation.name` of the main data directory. The name of every other `StorageLocation` is a
+    /// tablespace's OID.
     private static let main = "data"
 
     private var instance: PostgresInstance { files.instance }

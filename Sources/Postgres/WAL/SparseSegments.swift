@@ -13,9 +13,9 @@ struct SparseSegments {
     private static let ampleBytes: UInt64 = 256 << 20
 
     private let instance: PostgresInstance
-    /// The value of `WALReceiverGate.settingsRewriteCount` when `wal_init_zero` was turned off, or nil if the override is not set.
-    /// A different count means that an operation has rewritten the settings file since, and so has removed
-    /// the override.
+    /// The value of `WALReceiverGate.settingsRewriteCount` when `wal_init_zero` was turned off, or nil if the
+    /// override is not set. A different count means that an operation has rewritten the settings file since,
+    /// and so has removed the override.
     private var turnedOffAt: Int?
     private var warning = ThrottledWarning()
 

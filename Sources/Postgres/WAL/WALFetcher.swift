@@ -31,8 +31,8 @@ struct WALFetcher {
     /// supplies all segments or at least the first `least`.
     ///
     /// - Parameter members: the members to try instead of `sources`, or nil to use `sources`.
-    /// - Throws: `PermanentFailure` if no source has enough segments. If the first of `sources` was unreachable,
-    ///   its connection error is thrown instead, so that the caller can retry.
+    /// - Throws: `PermanentFailure` if no source has enough segments. If the first of `sources` was
+    ///   unreachable, its connection error is thrown instead, so that the caller can retry.
     func fetch(_ names: [String], atLeast least: Int = 1, from members: [Upstream]? = nil) throws {
         var reasons: [String] = []
         func isEnough(_ result: (count: Int, failure: String?), from source: String) throws -> Bool {

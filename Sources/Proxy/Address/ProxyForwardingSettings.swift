@@ -32,8 +32,8 @@ public struct ProxyForwardingSettings: Hashable, Sendable {
     /// The IPv4 address to which the proxy connects in order to reach the local Postgres from an alias (a
     /// loopback address that stands for a client's network).
     let entry: SocketAddress?
-    /// The keys for the `ForwardedClientHeader`. The sender signs with every key, and the receiver accepts a signature by
-    /// any key, so forwarding still works when only one of the two proxies has a rotated key.
+    /// The keys for the `ForwardedClientHeader`. The sender signs with every key, and the receiver accepts a
+    /// signature by any key, so forwarding still works when only one of the two proxies has a rotated key.
     let keys: [Key]
 
     public init(node: String, server: SocketAddress?, entry: SocketAddress?, keys: [Key]) {

@@ -21,8 +21,8 @@ struct ReplyHoldRequest: Equatable {
     }
 }
 
-/// Sends a `ReplyHoldRequest` to one other proxy, and later ends that proxy's hold. Used only on the main event
-/// loop.
+/// Sends a `ReplyHoldRequest` to one other proxy, and later ends that proxy's hold. Used only on the main
+/// event loop.
 final class PeerReplyHoldClient {
     /// How the other proxy responded to the request.
     enum Answer {

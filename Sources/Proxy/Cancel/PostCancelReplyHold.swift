@@ -16,7 +16,8 @@ struct PostCancelReplyHold: Equatable {
     /// time, and a reply that was read after this time has been released.
     var cancelExpiresAt = Instant.never
     /// The number of the last batch that the client had begun to send when the last signal was sent. A batch
-    /// is a group of messages that one ReadyForQuery answers, counted as in `ProtocolMessageTracker.answered`.
+    /// is a group of messages that one ReadyForQuery answers, counted as in
+    /// `ProtocolMessageTracker.answered`.
     ///
     /// Postgres discards a pending cancel whenever it reads a message, so no later batch can be affected. The
     /// value is nil if the proxy can't count batches, or if a signal may have come later than the proxy

@@ -30,7 +30,8 @@ final class ControlSocket {
     /// For each control connection, the snapshot of the client list that the connection is reading page by
     /// page.
     private var listings: [Int32: [ProxiedClient]] = [:]
-    /// For each control connection, the number of its latest `ProxySessionCommand`. Only that order is answered.
+    /// For each control connection, the number of its latest `ProxySessionCommand`. Only that order is
+    /// answered.
     private var orders: [Int32: UInt64] = [:]
     /// The connection of the agent that controls the proxy; nil if no agent is connected.
     private var agent: Int32?
@@ -115,7 +116,8 @@ final class ControlSocket {
             }
             if connections.count >= ProxyLimits.controlConnections {
                 let why: String =
-                    "its control socket already has \(ProxyLimits.controlConnections) connections, which is the "
+                    "its control socket already has \(ProxyLimits.controlConnections) "
+                    + "connections, which is the "
                     + "limit (database clients do not count). Check which processes hold them"
                 send(.refused(why), to: fd)
                 close(fd)

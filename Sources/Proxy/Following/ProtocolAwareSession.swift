@@ -93,7 +93,8 @@ class ProtocolAwareSession {
         let (wasLoggedIn, beginsMessage) = (flow.isLoggedIn, flow.server.isBetweenMessages)
         var risk = read(fromServer: bytes)
         // If only a part of the next message's header has arrived after the warning about a cancelled wait,
-        // `CommitAcknowledgementDetector` has not seen that message yet. These bytes must be held back all the same.
+        // `CommitAcknowledgementDetector` has not seen that message yet. These bytes must be held back all
+        // the same.
         if flow.commits.hasCancelledWait, !flow.server.isBetweenMessages { risk = .cancelledWait }
         if session.login != nil { session.watchLogin(Array(bytes)) }
         if !wasLoggedIn, flow.isLoggedIn { worker.cancelHandler.keys.note(self, as: flow.cancelKey) }

@@ -3,10 +3,10 @@ internal import Platform
 /// Polls this proxy and the other members' proxies until none of them reports a given condition, or until a
 /// timeout.
 ///
-/// The condition is named by a fake cancel key. `UnreadTLSConnectionCounter.key` asks for TLS connections that may
-/// carry a cancel request. The key of a `ConnectionSlots.ConnectionLimitScope` asks for sessions that are between two
-/// servers. Polling stops when this object is deallocated. The object may be used only on its worker's
-/// thread.
+/// The condition is named by a fake cancel key. `UnreadTLSConnectionCounter.key` asks for TLS connections
+/// that may carry a cancel request. The key of a `ConnectionSlots.ConnectionLimitScope` asks for sessions
+/// that are between two servers. Polling stops when this object is deallocated. The object may be used only
+/// on its worker's thread.
 final class ProxyPoll {
     private unowned let worker: RelayWorker
     private let key: [UInt8]

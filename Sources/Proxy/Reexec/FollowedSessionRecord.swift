@@ -2,8 +2,8 @@ internal import CProxyTLS
 internal import Glibc
 internal import Platform
 
-/// The saved state of a `ProtocolAwareSession`, a session whose protocol messages the proxy reads. The proxy hands
-/// this record to its new binary during an upgrade. A binary that does not know these fields relays the
+/// The saved state of a `ProtocolAwareSession`, a session whose protocol messages the proxy reads. The proxy
+/// hands this record to its new binary during an upgrade. A binary that does not know these fields relays the
 /// session without reading it.
 ///
 /// The type is `@unchecked Sendable` because the thread that creates a record stops using the objects in it.

@@ -1,7 +1,7 @@
 internal import Platform
 
-// This file serializes a session's prepared statements for a `KeptSessionRecord`, which the proxy hands to its new
-// binary during an upgrade.
+// This file serializes a session's prepared statements for a `KeptSessionRecord`, which the proxy hands to
+// its new binary during an upgrade.
 
 extension [UInt8] {
     /// Concatenates `parts`, and prefixes each part with its length as a 32-bit big-endian number.

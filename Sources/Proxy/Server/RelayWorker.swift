@@ -253,8 +253,8 @@ final class RelayWorker: @unchecked Sendable {
         guard case .route(let route) = directive, route.keepsAddresses, now < route.validUntil,
             !lastConnectError.isEmpty
         else { return directive.holdReason(at: now) }
-        return
-            "none that this proxy can reach. Connecting to the \(route.target.name) failed: \(lastConnectError)"
+        let target = route.target.name
+        return "none that this proxy can reach. Connecting to the \(target) failed: \(lastConnectError)"
     }
 
     func connectFailed(_ error: String) {

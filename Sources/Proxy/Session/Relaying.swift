@@ -219,7 +219,8 @@ extension Session {
         if toServer.isReadPaused || toClient.isReadPaused { scheduleReadResume() }
     }
 
-    /// Starts the timer that resumes reading after a bulk transfer was paused (see `RelayBuffer.isReadPaused`).
+    /// Starts the timer that resumes reading after a bulk transfer was paused (see
+    /// `RelayBuffer.isReadPaused`).
     func scheduleReadResume() {
         guard restTimer == nil else { return }
         restTimer = worker.loop.after(ProxyLimits.rest) { [weak self] in

@@ -110,8 +110,9 @@ final class Session {
     /// The object that parses and relays the session's protocol messages; nil while the proxy does not read
     /// them.
     var followed: ProtocolAwareSession?
-    /// This connection's entry in `UnreadTLSConnectionCounter`. It is set while the connection's first packet inside
-    /// TLS is unread, and so might cancel a statement that the proxy is holding back during a switchover.
+    /// This connection's entry in `UnreadTLSConnectionCounter`. It is set while the connection's first packet
+    /// inside TLS is unread, and so might cancel a statement that the proxy is holding back during a
+    /// switchover.
     var unread: UnreadTLSConnectionCounter.CountedConnection?
     /// These two apply to a new client that arrives while sessions are moving to a new primary. `slot` is the
     /// connection slot lent to the client. `clearedScopes` are the connection limits (of the server, a role

@@ -4,8 +4,8 @@ internal import Platform
 /// millisecond, during which the worker could otherwise not relay its other sessions. Only the worker's
 /// thread may call the methods.
 final class HandshakeThread {
-    /// A copy of the result of `ProxyTLSConnection.decrypt`. Unlike the original, it owns its bytes, and so can be passed
-    /// between threads.
+    /// A copy of the result of `ProxyTLSConnection.decrypt`. Unlike the original, it owns its bytes, and so
+    /// can be passed between threads.
     struct HandshakeStepResult: Sendable {
         let plain: [UInt8]
         let answer: [UInt8]

@@ -189,8 +189,8 @@ extension FatalClientError {
 }
 
 extension ProtocolAwareSession {
-    /// Runs `step` on the session's `SCRAMBindingTranslator`, and sends the resulting bytes to the server and the
-    /// client.
+    /// Runs `step` on the session's `SCRAMBindingTranslator`, and sends the resulting bytes to the server and
+    /// the client.
     func rebind(_ step: (inout SCRAMBindingTranslator) throws(FatalClientError) -> Void)
         throws(SessionStopReason)
     {

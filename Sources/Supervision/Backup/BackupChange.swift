@@ -158,8 +158,8 @@ extension ClusterDocument {
 }
 
 extension String {
-    /// This string, truncated to at most `RepositorySummary.mostTextBytes` bytes, so that it is small enough for
-    /// the cluster document and for heartbeat messages.
+    /// This string, truncated to at most `RepositorySummary.mostTextBytes` bytes, so that it is small enough
+    /// for the cluster document and for heartbeat messages.
     var bounded: String {
         utf8.count <= RepositorySummary.mostTextBytes
             ? self : String(decoding: utf8.prefix(RepositorySummary.mostTextBytes - 6), as: UTF8.self) + "…"

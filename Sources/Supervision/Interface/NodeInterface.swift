@@ -38,8 +38,8 @@ public enum NodeEvent: Sendable {
     case postgresProgress(JobID, String, isWaiting: Bool = false)
     /// A running operation on Postgres reports something that it did and that belongs in the event history.
     case postgresNoted(JobID, String)
-    /// The proxies have answered the `SessionMoveCommand` with the given number. Proxies that did not answer in time
-    /// are missing from the list.
+    /// The proxies have answered the `SessionMoveCommand` with the given number. Proxies that did not answer
+    /// in time are missing from the list.
     case proxiesAnswered(UInt64, [SessionMoveReply])
     case requested(RequestID, Command)
 }

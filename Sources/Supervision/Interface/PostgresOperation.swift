@@ -71,7 +71,8 @@ public indirect enum PostgresOperation: Hashable, Codable, Sendable {
     /// segment. Meanwhile the server `warming` prewarms its cache with the pages that are in the local shared
     /// buffers.
     case checkpoint(successor: String? = nil, warming: Upstream? = nil)
-    /// Performs one step of moving client sessions off the primary before a planned stop (`ClientSessionHandover`).
+    /// Performs one step of moving client sessions off the primary before a planned stop
+    /// (`ClientSessionHandover`).
     case clients(ClientDrainStep)
     /// Archives the WAL that former primaries left unarchived, and determines up to which position the
     /// archive is complete. The order runs on the primary.
@@ -98,7 +99,8 @@ public struct Upstream: Hashable, Codable, Sendable {
     public var member: MemberID
     public var address: String
     public var port: Int
-    /// The `application_name` of the walreceiver: either `Member.synchronousName` or `Member.joiningApplicationName`.
+    /// The `application_name` of the walreceiver: either `Member.synchronousName` or
+    /// `Member.joiningApplicationName`.
     public var applicationName: String
     public var slot: String
     public var role: String
@@ -266,8 +268,8 @@ public struct PostgresOutcome: Hashable, Codable, Sendable {
     public var slots: SlotReport?
     /// How long the order `stop` waited for open sessions to finish.
     public var drainTime = Duration.zero
-    /// The duration of the shortest checkpoint (`CheckpointRepeatPolicy.shortest`). It is set by a `checkpoint`
-    /// order that has a successor.
+    /// The duration of the shortest checkpoint (`CheckpointRepeatPolicy.shortest`). It is set by a
+    /// `checkpoint` order that has a successor.
     public var checkpointTime: Duration?
     /// The number of client sessions that were idle during the whole of a `checkpoint` order.
     public var idleSessions = 0

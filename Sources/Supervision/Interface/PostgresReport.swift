@@ -54,8 +54,8 @@ public struct PostgresReport: Hashable, Codable, Sendable {
     /// checkpoint. It is nil whenever the end is not certain (protocol: Freeze).
     public var finalWALPosition: WALPosition?
     /// An upper bound for the end of the WAL: no complete record in pg_wal ends later. It is set on a standby
-    /// that receives no WAL, until replay has reached the end and `finalWALPosition` is known. It is nil if the files
-    /// give no answer, and during crash recovery, after which the WAL grows.
+    /// that receives no WAL, until replay has reached the end and `finalWALPosition` is known. It is nil if
+    /// the files give no answer, and during crash recovery, after which the WAL grows.
     public var endInFiles: WALPosition?
     /// The current WAL position. On a primary it is the flush position. On a standby it is the greater of the
     /// received and the replayed position.

@@ -11,9 +11,9 @@ public struct TimelineFork: Hashable, Codable, Sendable {
         (self.parent, self.child, self.lsn) = (parent, child, lsn)
     }
 
-    /// Returns the cluster's record (`TimelineRecord`) of this timeline switch. The promotion happened before the
-    /// cluster adopted the data, so the record gets epoch 0. An epoch is the Raft term of a promotion, and no
-    /// leader has term 0.
+    /// Returns the cluster's record (`TimelineRecord`) of this timeline switch. The promotion happened before
+    /// the cluster adopted the data, so the record gets epoch 0. An epoch is the Raft term of a promotion,
+    /// and no leader has term 0.
     fileprivate func lineage(of member: MemberID) -> TimelineRecord {
         TimelineRecord(
             epoch: 0, timeline: child, parent: parent, switchLSN: lsn, member: member, status: .open)

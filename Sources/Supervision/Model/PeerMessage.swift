@@ -190,7 +190,8 @@ public struct FreezeAnswer: Hashable, Codable, Sendable {
     /// An upper bound for the end of the member's WAL. It accompanies the verdict `pending` when the member
     /// has stopped receiving WAL and is still replaying. See `PostgresReport.endInFiles`.
     public var endInFiles: WALPosition?
-    /// The Postgres system identifier to which the positions in this answer belong. See `PrimaryAnnouncement.system`.
+    /// The Postgres system identifier to which the positions in this answer belong. See
+    /// `PrimaryAnnouncement.system`.
     public var system: UInt64?
 }
 

@@ -3,8 +3,8 @@ import Consensus
 /// The rules that make a standby stream from the right upstream server (docs/internals/rejoin.md: Rejoining).
 ///
 /// The *gate* is a file that the walreceiver needs in order to connect. The agent closes the gate to stop
-/// replication, and waits until the end of the local WAL is known (`finalWALPosition`). It then decides whether the
-/// standby can stream.
+/// replication, and waits until the end of the local WAL is known (`finalWALPosition`). It then decides
+/// whether the standby can stream.
 extension Rule {
     static let awaitStandby = Rule(
         name: "await-standby", why: "Postgres must be running as a standby before it can follow the primary.",

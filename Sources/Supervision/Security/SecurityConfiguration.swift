@@ -79,8 +79,8 @@ public struct ClusterKeys: Hashable, Codable, Sendable {
 /// hexadecimal.
 public struct RotatedSecret: Hashable, Codable, Sendable {
     public var current: String
-    /// The secret from before the last rotation. It is accepted only from the members in `SecurityConfiguration.behind`,
-    /// which lack the new secret. Nil once that list is empty.
+    /// The secret from before the last rotation. It is accepted only from the members in
+    /// `SecurityConfiguration.behind`, which lack the new secret. Nil once that list is empty.
     public var former: String?
     /// The identifiers of the secrets that rotations have replaced, newest first. If a node's secret file
     /// holds neither one of those secrets nor the current secret, an operator has changed the file, and the

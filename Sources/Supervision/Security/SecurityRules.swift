@@ -76,8 +76,8 @@ extension Node {
 
     /// The security configuration in the newest Raft entry that this node has accepted, even if that entry is
     /// not committed yet. Connections to peers use the keys from this configuration. The reason is that the
-    /// old keys of a member stop being accepted (it leaves `SecurityConfiguration.behind`) once the new keys are on its
-    /// disk, which may be before the member has stored their commit.
+    /// old keys of a member stop being accepted (it leaves `SecurityConfiguration.behind`) once the new keys
+    /// are on its disk, which may be before the member has stored their commit.
     public var linkSecurity: SecurityConfiguration? {
         (raft.hard.accepted ?? raft.hard.committed)?.document.security
     }

@@ -118,7 +118,8 @@ public enum SharedSetting: String, CaseIterable, Sendable {
 public struct SharedSettingDefinition {
     public typealias Reader = (ClusterDocument, inout Configuration) -> Void
 
-    /// The first release that knows the setting. The leader of an earlier release would accept it and drop it.
+    /// The first release that knows the setting. The leader of an earlier release would accept it and drop
+    /// it.
     public let since: String
     /// Returns whether the request has a value for this setting.
     public let isChanged: (SettingsChange) -> Bool

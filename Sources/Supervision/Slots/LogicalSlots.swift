@@ -126,8 +126,8 @@ public struct SlotMaintenancePlan: Hashable, Codable, Sendable {
         public var to: LSN
     }
 
-    /// A request to set `SlotCopyState.provenIn` for one slot copy, which records the copy as proven safe or as
-    /// unproven.
+    /// A request to set `SlotCopyState.provenIn` for one slot copy, which records the copy as proven safe or
+    /// as unproven.
     public struct SlotProofUpdate: Hashable, Codable, Sendable {
         public var slot: String
         public var provenIn: String?

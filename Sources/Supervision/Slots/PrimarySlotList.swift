@@ -161,8 +161,8 @@ extension Node {
         return list.without(slots.replaced)
     }
 
-    /// Adds the leader's replication slots to its heartbeat, and names the standby that may restart to load or
-    /// release slots.
+    /// Adds the leader's replication slots to its heartbeat, and names the standby that may restart to load
+    /// or release slots.
     func addSlots(to beacon: inout PrimaryAnnouncement) {
         if writesAsPrimary {
             beacon.slots = slotReportForHeartbeat

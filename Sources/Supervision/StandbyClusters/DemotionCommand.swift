@@ -33,7 +33,8 @@ extension Node {
         guard objection != nil || server.isPrimary || isSettledForStop else {
             return .tryAgain(
                 "the demotion waits until the primary has accepted writes for "
-                    + "\(Node.minimumPrimaryUptime.wholeSeconds) s, so that the other site can find this primary"
+                    + "\(Node.minimumPrimaryUptime.wholeSeconds) s, so that "
+                    + "the other site can find this primary"
             )
         }
         if let why = objection ?? refusalToStop(for: server, look.comparison) {

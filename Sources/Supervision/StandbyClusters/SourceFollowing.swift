@@ -103,9 +103,9 @@ extension Node {
         return document?.upstream(at: host)
     }
 
-    /// A substitute for the status that a primary sends in its heartbeats (a `PrimaryAnnouncement`), built from the last
-    /// probe of the source. It lets the leader of a standby cluster use the rules of an ordinary standby. Nil
-    /// unless a recent probe found the source on the recorded timeline.
+    /// A substitute for the status that a primary sends in its heartbeats (a `PrimaryAnnouncement`), built
+    /// from the last probe of the source. It lets the leader of a standby cluster use the rules of an
+    /// ordinary standby. Nil unless a recent probe found the source on the recorded timeline.
     var sourceBeacon: PrimaryAnnouncement? {
         guard isStandbyClusterLeader, let look = leadership?.source.last,
             now - look.ended < Node.sourceTimeout,

@@ -46,12 +46,7 @@ extension Node {
             look.shutdownTime.map { ["the received WAL ends with the source cluster's shutdown at \($0)"] }
             ?? []
         guard force || losses.isEmpty else { return .refused(Node.refusalToPromote(losing: losses, look)) }
-        let steps = [
-            "this cluster stops following the source cluster at WAL position \(end). A member "
-                + "that has all WAL up to that position becomes the primary",
-            "if the source cluster runs again and has not been demoted, drop the replication slot "
-                + "\(document.sourceSlot) there. Otherwise that slot will retain WAL",
-        ]
+        let steps = Node.promotionSteps(leavingAt: end, document)
         let lines = losses.map(CommandOutputLine.warning) + (shutdown + steps).map(CommandOutputLine.plain)
         if dryRun { return CommandAnswer(verdict: .accepted, content: lines) }
         var next = document
@@ -70,6 +65,15 @@ extension Node {
         record(.clusterPromoted, losses.isEmpty ? .notice : .warning, told.joined(separator: "; "))
         stepRaft(.propose(next))
         return CommandAnswer(verdict: .accepted, content: lines)
+    }
+
+    private static func promotionSteps(leavingAt end: WALPosition, _ document: ClusterDocument) -> [String] {
+        [
+            "this cluster stops following the source cluster at WAL position \(end). A member "
+                + "that has all WAL up to that position becomes the primary",
+            "if the source cluster runs again and has not been demoted, drop the replication slot "
+                + "\(document.sourceSlot) there. Otherwise that slot will retain WAL",
+        ]
     }
 
     private static func refusalToPromote(losing losses: [String], _ look: SourceClusterStatus) -> String {

@@ -37,8 +37,8 @@ extension Node {
             guard why == nil else { continue }
             able.append((member.id, peers.report(of: member.id)?.report.position?.lsn ?? .zero))
         }
-        // A switchover to any of these members loses no data. They are sorted by `CandidateRank` (readiness and
-        // replay time), then by priority, then by WAL position.
+        // A switchover to any of these members loses no data. They are sorted by `CandidateRank` (readiness
+        // and replay time), then by priority, then by WAL position.
         func order(_ line: (id: MemberID, lsn: LSN)) -> (CandidateRank, Int, LSN) {
             (merit(of: line.id), document.member(line.id)?.priority ?? 1, line.lsn)
         }

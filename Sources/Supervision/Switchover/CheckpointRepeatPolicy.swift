@@ -20,8 +20,8 @@ public struct CheckpointRepeatPolicy: Sendable {
 
     public init() {}
 
-    /// Whether a checkpoint has finished within `longestAcceptableShutdown`, which shows that the disk keeps up with the
-    /// clients' writes.
+    /// Whether a checkpoint has finished within `longestAcceptableShutdown`, which shows that the disk keeps
+    /// up with the clients' writes.
     public var hasBecomeShort: Bool { shortest.map { $0 <= Self.longestAcceptableShutdown } ?? false }
 
     /// Records a checkpoint that took `time`. Another checkpoint is due if this one took longer than `short`,

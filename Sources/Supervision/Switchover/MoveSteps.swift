@@ -1,7 +1,7 @@
 import Consensus
 
-/// The rules that move client sessions off the primary before a switchover or a restart. `ClientSessionHandover` holds
-/// the state of such a *move* (docs/internals/sessions.md: A move).
+/// The rules that move client sessions off the primary before a switchover or a restart.
+/// `ClientSessionHandover` holds the state of such a *move* (docs/internals/sessions.md: A move).
 extension Rule {
     static let tendClients = Rule(
         name: "tend-clients",

@@ -139,8 +139,8 @@ struct FailoverCommand: Subcommand {
     private func tell(_ story: some PrimaryChangeReporter, _ answer: CommandAnswer) -> ExitCode {
         let (code, last) = watch(story)
         guard code == .done else { return code }
-        // `region move` needs no summary, because the last line that `RegionMoveProgressReporter` prints already names the
-        // new primary.
+        // `region move` needs no summary, because the last line that `RegionMoveProgressReporter` prints
+        // already names the new primary.
         if story is SwitchoverProgressReporter, !invocation.wantsJSON, let last { tellSummary(last) }
         return finish(answer, under: last?.primary)
     }

@@ -11,8 +11,8 @@ struct StatusView {
     /// narrow screen.
     var isWide = false
 
-    /// One column of the table of members. If the screen is too narrow, the columns with the lowest `displayPriority`
-    /// are dropped first.
+    /// One column of the table of members. If the screen is too narrow, the columns with the lowest
+    /// `displayPriority` are dropped first.
     private struct Column: Sendable {
         let title: String
         let displayPriority: Int

@@ -91,8 +91,8 @@ final class BackupHandler: PeerService {
         }
     }
 
-    /// Lets each repository's `BackupScheduler` react to changes in the node's state. The agent calls this after
-    /// every event that the node handles, so it must be cheap.
+    /// Lets each repository's `BackupScheduler` react to changes in the node's state. The agent calls this
+    /// after every event that the node handles, so it must be cheap.
     func follow() { for keeper in keepers { keeper.follow() } }
 
     /// Cancels all backup work, because the agent is about to exit.

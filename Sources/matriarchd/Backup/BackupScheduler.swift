@@ -282,8 +282,8 @@ final class BackupScheduler {
         }
     }
 
-    /// Uploads the `RepositoryMetadata` if it has changed. That file holds what a restore needs besides backups
-    /// and WAL, such as the access rules.
+    /// Uploads the `RepositoryMetadata` if it has changed. That file holds what a restore needs besides
+    /// backups and WAL, such as the access rules.
     ///
     /// - Parameter isSkipped: whether archiving to this repository is suspended after a failure. A successful
     ///   upload shows that the repository works again, and resumes archiving.

@@ -3,7 +3,8 @@ import Consensus
 import Control
 import Platform
 
-/// Runs the steps of a test of a backup repository (`RepositoryAccessTest`) on this member and on other members.
+/// Runs the steps of a test of a backup repository (`RepositoryAccessTest`) on this member and on other
+/// members.
 final class RepositoryTrials {
     /// The members' results for one step of the test.
     struct Results {

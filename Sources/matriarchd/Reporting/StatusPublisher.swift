@@ -19,11 +19,11 @@ extension AgentStateSnapshot.ProxyMetricValues {
     }
 }
 
-/// Publishes the node's state as an immutable `AgentStateSnapshot`. The HTTP server answers health checks, status
-/// requests and the web status page from the latest report.
+/// Publishes the node's state as an immutable `AgentStateSnapshot`. The HTTP server answers health checks,
+/// status requests and the web status page from the latest report.
 final class StatusPublisher {
-    /// The maximum number of reports per lease duration. A change of the values in `StatusFingerprint` is published
-    /// immediately, regardless of this limit.
+    /// The maximum number of reports per lease duration. A change of the values in `StatusFingerprint` is
+    /// published immediately, regardless of this limit.
     private static let partsOfLease: Int64 = 10
     private static let eventLimit = 200
 

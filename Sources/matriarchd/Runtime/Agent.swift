@@ -427,7 +427,8 @@ extension Agent: PeerNetworkDelegate {
         raisePeerAlarm(
             .notUnderstood,
             "can't read a message from \(peer.name), possibly because their Matriarch versions "
-                + "differ (\(MatriarchVersion.version) on this member, \(peer.agentVersion) on \(peer.name)): "
+                + "differ (\(MatriarchVersion.version) on this member, "
+                + "\(peer.agentVersion) on \(peer.name)): "
                 + "\(error)")
     }
 

@@ -13,14 +13,15 @@ import Testing
     private static let programs: [String: [String]] = [
         "Adoption.swift": ["pg_controldata"], "ControlData.swift": ["pg_controldata"],
         "UpgradeOutput.swift": ["pg_upgrade"],
-        "BaseBackup.swift": ["pg_basebackup"], "TransferProgram.swift": ["pg_basebackup"],
-        "ClosedStandby.swift": ["pg_waldump"], "Rewind.swift": ["pg_rewind"],
-        "ScratchCluster.swift": ["pg_restore", "pg_upgrade"], "PrimaryAccess.swift": ["psql", "libpq"],
-        "BackupRun.swift": [], "CatalogInfo.swift": [], "PushScript.swift": [],
+        "BaseBackup.swift": ["pg_basebackup"], "TransferProgramRunner.swift": ["pg_basebackup"],
+        "UnconnectableStandby.swift": ["pg_waldump"], "Rewind.swift": ["pg_rewind"],
+        "ScratchCluster.swift": ["pg_restore", "pg_upgrade"], "PrimaryConnector.swift": ["psql", "libpq"],
+        "BackupRun.swift": [], "PgBackRestSystemInfo.swift": [], "ArchivePushScript.swift": [],
         "RepositoryContents.swift": [],
-        "Pooler.swift": [], "Locales.swift": [], "MachineFacts.swift": [], "RoleMarker.swift": [],
-        "RepositoryArguments.swift": [], "YAMLReader.swift": [], "Authority.swift": [],
-        "SessionKeys.swift": [], "TLSPolicy.swift": [],
+        "PgBouncerControl.swift": [], "Locales.swift": [], "HostDiagnostics.swift": [],
+        "AgentRoleComment.swift": [],
+        "RepositoryArguments.swift": [], "YAMLReader.swift": [], "CertificateAuthority.swift": [],
+        "ProxyTLSKeysFile.swift": [], "TLSPolicy.swift": [],
     ]
     /// These phrases are the C library's, or are put together when they are printed.
     private static let otherPhrases: Set = [

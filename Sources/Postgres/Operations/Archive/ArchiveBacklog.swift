@@ -5,8 +5,8 @@ internal import Supervision
 /// archives only the WAL that it wrote as a primary, so these files could otherwise leave a gap in the
 /// archive.
 ///
-/// One value does the work of one *round*, which is one run of the periodic job `ArchiveMaintenanceRun`. A *mark* is a
-/// `.ready` or `.done` file in `pg_wal/archive_status`.
+/// One value does the work of one *round*, which is one run of the periodic job `ArchiveMaintenanceRun`. A
+/// *mark* is a `.ready` or `.done` file in `pg_wal/archive_status`.
 struct ArchiveBacklog {
     let primary: PrimaryArchiveSnapshot
     let own: ArchiverProgressCheck.ArchiverStatus

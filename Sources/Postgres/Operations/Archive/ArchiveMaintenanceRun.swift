@@ -53,7 +53,8 @@ struct ArchiveMaintenanceRun {
     }
 }
 
-/// The primary's archive settings, timeline and WAL position, as they were at the start of an `ArchiveMaintenanceRun`.
+/// The primary's archive settings, timeline and WAL position, as they were at the start of an
+/// `ArchiveMaintenanceRun`.
 struct PrimaryArchiveSnapshot {
     let archiver: Archiver
     let subject: ArchiveRunState.TimelineArchiveSettings

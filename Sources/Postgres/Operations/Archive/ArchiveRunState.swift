@@ -1,8 +1,8 @@
 internal import Platform
 internal import Supervision
 
-/// The in-memory state that one run of the periodic archiving job (`ArchiveMaintenanceRun`) passes to the next run.
-/// Losing this state is harmless: the next run only repeats some work.
+/// The in-memory state that one run of the periodic archiving job (`ArchiveMaintenanceRun`) passes to the
+/// next run. Losing this state is harmless: the next run only repeats some work.
 ///
 /// An *inherited* file is a WAL file that a former primary wrote (see `InheritedWAL`).
 struct ArchiveRunState: Sendable {

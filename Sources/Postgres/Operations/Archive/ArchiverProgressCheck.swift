@@ -52,9 +52,9 @@ struct ArchiverProgressCheck {
     /// Returns the reason why the archiver fails on the file `name`; nil if the reason is unknown.
     ///
     /// The archiver's error goes to the server log, which the agent can't read. The agent's own
-    /// `archive_command` (`ArchivePushScript`) saves its last error in a file. An operator's command is run once
-    /// more, while the archiver is idle, to capture its error. The agent can't call an `archive_library`, so
-    /// for a library the text only says where the log is.
+    /// `archive_command` (`ArchivePushScript`) saves its last error in a file. An operator's command is run
+    /// once more, while the archiver is idle, to capture its error. The agent can't call an
+    /// `archive_library`, so for a library the text only says where the log is.
     private func cause(ofFailureOn name: String, _ memory: inout ArchiveRunState) throws -> String? {
         let (subject, script) = (primary.subject, context.instance.pushScript)
         guard subject.library.isEmpty else { return "see `journalctl -u matriarch-guard`" }

@@ -130,9 +130,9 @@ struct RoleReconciler {
         return Dictionary(roles) { $1 }
     }
 
-    /// Sets the password of the operator's role, unless the comment on the agent's role (`AgentRoleComment`) shows
-    /// that this revision of the password has been set already. Other changes that the operator has made to
-    /// the role are kept.
+    /// Sets the password of the operator's role, unless the comment on the agent's role (`AgentRoleComment`)
+    /// shows that this revision of the password has been set already. Other changes that the operator has
+    /// made to the role are kept.
     private func setOperatorPassword(
         _ session: Connection, _ configuration: ManagedConfiguration, _ known: [String: Role]
     ) throws {

@@ -191,8 +191,8 @@ struct SyncCommitEnforcer {
                 if try isSeenWaiting(probe, watcher, until: limit) { return }
                 probe = try openProbe()
                 // At the transaction ID wraparound limit, the error of each test commit may arrive only after
-                // `testCommitReturns` has timed out. This query also needs a transaction ID, and so throws that
-                // error.
+                // `testCommitReturns` has timed out. This query also needs a transaction ID, and so throws
+                // that error.
                 _ = try watcher.query("select pg_current_xact_id()", until: context.deadline)
             }
             try context.cancellation.check(Self.doing)

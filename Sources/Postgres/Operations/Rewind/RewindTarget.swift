@@ -30,7 +30,8 @@ package struct RewindTarget {
         }
     }
 
-    /// Prepares the directory for the real run of pg_rewind. The data is moved in later, by `withDataMovedIn`.
+    /// Prepares the directory for the real run of pg_rewind. The data is moved in later, by
+    /// `withDataMovedIn`.
     ///
     /// pg_rewind removes the local WAL, although replay must start in that WAL. So the segments before
     /// `fork`, where the timelines diverged, are preserved in `keptWAL`.
@@ -89,8 +90,8 @@ package struct RewindTarget {
         try Files.syncDirectory(instance.data("pg_wal"))
     }
 
-    /// Removes the directory and its content. This must not be called while `withDataMovedIn` runs; at any other
-    /// time the content is not needed.
+    /// Removes the directory and its content. This must not be called while `withDataMovedIn` runs; at any
+    /// other time the content is not needed.
     package func remove() throws {
         for space in try Tablespace.linked(from: path) { try Files.removeTree(space.rewinding) }
         try Files.removeTree(walRoom)

@@ -1,7 +1,8 @@
 internal import Platform
 internal import Supervision
 
-/// The steps on a running standby that the operations `FreezeStandbyOperation`, `FollowUpstreamOperation` and `Promote` share.
+/// The steps on a running standby that the operations `FreezeStandbyOperation`, `FollowUpstreamOperation` and
+/// `Promote` share.
 struct RunningStandby {
     let context: OperationContext
 

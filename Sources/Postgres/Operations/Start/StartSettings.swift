@@ -77,9 +77,9 @@ struct StartSettings {
             .flatMap { try SettingLine.flattened(try SettingLine.all(in: $0), of: $0) }.values
     }
 
-    /// Returns the numeric value of the setting `name`, whose text in the configuration files is `valueFromConfigFiles` (nil
-    /// if the files do not set it). Postgres also accepts forms such as `010`, `0x10` and `1e2`, so anything
-    /// but a plain decimal number is evaluated by `postgres -C`.
+    /// Returns the numeric value of the setting `name`, whose text in the configuration files is
+    /// `valueFromConfigFiles` (nil if the files do not set it). Postgres also accepts forms such as `010`,
+    /// `0x10` and `1e2`, so anything but a plain decimal number is evaluated by `postgres -C`.
     private func size(_ name: String, filedAs filed: String?) throws -> Int {
         if filed == nil, let size = Self.defaultSizes(of: instance.version)[name] { return size }
         if let filed, let size = Int(filed), String(size) == filed { return size }

@@ -1,8 +1,8 @@
 internal import Platform
 internal import Supervision
 
-/// Starts Postgres as a standby that receives no WAL yet. Its walreceiver cannot connect until the `FollowUpstreamOperation`
-/// operation opens the `Gate`.
+/// Starts Postgres as a standby that receives no WAL yet. Its walreceiver cannot connect until the
+/// `FollowUpstreamOperation` operation opens the `Gate`.
 struct StartStandby {
     let configuration: ManagedConfiguration
 

@@ -32,7 +32,8 @@ struct ShutdownBlockerTerminator {
     static let gracePeriod = Duration.seconds(1)
     /// The interval between two calls of `hurry`.
     static let interval = Duration.milliseconds(250)
-    /// The interval at which `terminateDispensableWalsenders` checks the control file for the shutdown checkpoint.
+    /// The interval at which `terminateDispensableWalsenders` checks the control file for the shutdown
+    /// checkpoint.
     static let glance = Duration.milliseconds(100)
     /// How long a walsender may make no progress before it gets SIGTERM, and how long it may then take to
     /// exit before it can be killed.

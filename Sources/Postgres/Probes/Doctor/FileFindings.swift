@@ -137,7 +137,8 @@ private struct FileInspection {
                 "a rewind or a clone would fail: \(path) is in a directory of Postgres, but is not a "
                     + "regular file that \(CurrentUser.name) can read and write",
                 "if it is a symbolic link, stop matriarchd and Postgres, then replace the link with "
-                    + "its target file. Otherwise run: chown \(CurrentUser.name) \(path); chmod u+rw \(path). "
+                    + "its target file. Otherwise run: chown \(CurrentUser.name) "
+                    + "\(path); chmod u+rw \(path). "
                     + "Move the file away only if you are sure that PostgreSQL does not need it"
             )
         }

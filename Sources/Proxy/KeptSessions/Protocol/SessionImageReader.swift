@@ -1,8 +1,8 @@
 internal import Platform
 
 /// Reads a `SessionImage`, the state needed to move a session to another server, from an idle session. The
-/// reading takes a few round trips, each of which is one `InternalQuery`. It changes nothing in the session, and
-/// locks none of the database's tables.
+/// reading takes a few round trips, each of which is one `InternalQuery`. It changes nothing in the session,
+/// and locks none of the database's tables.
 struct SessionImageReader {
     /// The round trip that is in progress, named after what its queries fetch.
     private enum ImageQueryStep { case lists, sources, uses, details, hiddenSettings }

@@ -195,8 +195,8 @@ struct SessionProtocolState {
 
     /// Records the server's messages in `bytes`.
     ///
-    /// - Returns: The highest `CommitAcknowledgementRisk` among the messages, which says whether one of them may acknowledge
-    ///   a commit.
+    /// - Returns: The highest `CommitAcknowledgementRisk` among the messages, which says whether one of them
+    ///   may acknowledge a commit.
     @discardableResult
     mutating func handleServerBytes(_ bytes: Bytes) -> CommitAcknowledgementRisk {
         var (offset, risk) = (0, CommitAcknowledgementRisk.none)

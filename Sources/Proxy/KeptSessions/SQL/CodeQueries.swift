@@ -1,6 +1,6 @@
 /// The catalog queries that fetch a database's stored code (functions, views, policies and so on) for
-/// `StoredCodeAnalysis`. Any role may run them, and they lock only system catalogs. The queries compare OIDs with
-/// 16384, because objects with lower OIDs are built into Postgres.
+/// `StoredCodeAnalysis`. Any role may run them, and they lock only system catalogs. The queries compare OIDs
+/// with 16384, because objects with lower OIDs are built into Postgres.
 enum CodeQueries {
     static let version = """
         select 'version', concat(count(*), ' ', sum(xmin::text::bigint)), null from pg_proc
@@ -16,8 +16,8 @@ enum CodeQueries {
     static func askForUses(in dialogue: inout InternalQuery) { dialogue.run(uses) }
 
     /// The query for the stored code. From a stored expression tree it returns only the calls of the
-    /// functions in `SQLCodeAnalyzer.functionNames`, each with the calls nested in its arguments, for `NodeTree`
-    /// to parse.
+    /// functions in `SQLCodeAnalyzer.functionNames`, each with the calls nested in its arguments, for
+    /// `NodeTree` to parse.
     ///
     /// Code in a language such as PL/Python is not analysed, so it is assumed to leave hidden state in the
     /// session. A function in the language `internal` is an alias for a built-in function.

@@ -33,8 +33,8 @@ enum CodeVariable: Equatable {
             guard beginsStatement else { continue }
             let statement = code[(index + 1)...].expression()
             let isDeclaration = ["declare", ";"].contains(before) && statement.first?.spelling != "alias"
-            // Statements in valid code do not overlap, so the limit on `continueDamageSearch` rejects no valid code. It
-            // only keeps the running time linear.
+            // Statements in valid code do not overlap, so the limit on `continueDamageSearch` rejects no
+            // valid code. It only keeps the running time linear.
             searched += statement.count
             guard isInBody ? isAssigned : isDeclaration, searched <= code.count else { return }
             if !isInBody { declarations += 1 }

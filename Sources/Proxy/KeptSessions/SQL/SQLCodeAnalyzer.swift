@@ -96,8 +96,8 @@ struct SQLCodeAnalyzer {
     private mutating func note(_ hazard: SessionStateHazards) { settings.hazards.formUnion(hazard) }
 
     /// Adds `amount` to the work done, and returns false and records a hazard if the total exceeds
-    /// `ProxyLimits.sqlWork`. The limit keeps one long text from delaying the other sessions on the same worker
-    /// thread.
+    /// `ProxyLimits.sqlWork`. The limit keeps one long text from delaying the other sessions on the same
+    /// worker thread.
     private mutating func spend(_ amount: Int) -> Bool {
         work += amount
         if work > ProxyLimits.sqlWork { note(.unreadSQL) }

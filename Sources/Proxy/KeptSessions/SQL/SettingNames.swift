@@ -33,7 +33,8 @@ struct SettingCall: Hashable, Sendable {
 /// itself, because Postgres has no view that lists them. A superfluous name does no harm.
 struct SettingNames: Equatable, Sendable {
     var names: Set<[UInt8]> = []
-    /// Whether a name that may have a lasting value was dropped because `ProxyLimits.settingNames` was reached.
+    /// Whether a name that may have a lasting value was dropped because `ProxyLimits.settingNames` was
+    /// reached.
     var isIncomplete = false
     var hazards: SessionStateHazards = []
 

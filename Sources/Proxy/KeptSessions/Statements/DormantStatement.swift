@@ -9,7 +9,8 @@ struct DormantStatement: Equatable, Sendable {
     /// without the proxy noticing, for example from a function, it terminates the session.
     static let standIn = [UInt8](
         "select pg_catalog.pg_terminate_backend(pg_catalog.pg_backend_pid()) "
-            + "as \"\(InternalQuery.statementName)\", pg_catalog.pg_sleep(1) /* stands in until the first use */"
+            + "as \"\(InternalQuery.statementName)\", pg_catalog.pg_sleep(1) "
+            + "/* stands in until the first use */"
     )
 
     var name: [UInt8]

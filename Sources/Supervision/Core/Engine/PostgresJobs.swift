@@ -22,8 +22,8 @@ struct PostgresJob: Sendable {
 
 /// Tracks the running operations on the local Postgres, and the recent failures that delay their retries.
 ///
-/// Each kind of operation belongs to a lane (`PostgresOperationKind.ExecutionLane`). A lane runs one job at a time, and different
-/// lanes run concurrently.
+/// Each kind of operation belongs to a lane (`PostgresOperationKind.ExecutionLane`). A lane runs one job at a
+/// time, and different lanes run concurrently.
 struct PostgresJobs: Sendable {
     /// The most recent failure of one kind of operation.
     struct Failure: Sendable {

@@ -67,9 +67,7 @@ extension Node {
         guard let since = promotion.majorityFrozenAt, document.voters.isMajority(promotion.isFinal) else {
             return .wait(
                 "before a promotion, a majority of the voters must stop replication and report their "
-                    + "WAL position; waiting for "
-                    + "\(missing(document, promotion))"
-            )
+                    + "WAL position; waiting for \(missing(document, promotion))")
         }
         let positions = frozenPositions(document, promotion)
         let best = freshest(positions, document)

@@ -76,7 +76,8 @@ extension Node {
         return primary
     }
 
-    /// Handles `matriarch pause` on the Raft leader. `milliseconds` and `until` are stored in the `FailoverPause`.
+    /// Handles `matriarch pause` on the Raft leader. `milliseconds` and `until` are stored in the
+    /// `FailoverPause`.
     mutating func handlePauseCommand(
         _ milliseconds: Int64?, _ until: Int64?, _ document: ClusterDocument
     ) -> CommandAnswer {

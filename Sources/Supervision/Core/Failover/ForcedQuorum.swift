@@ -301,8 +301,8 @@ extension Node {
         }
     }
 
-    /// Stores the promotions (`TimelineRecord` records) that the `former` document had and that the document of a
-    /// new generation lacks. Members that a forced quorum excluded may have promoted a standby in the
+    /// Stores the promotions (`TimelineRecord` records) that the `former` document had and that the document
+    /// of a new generation lacks. Members that a forced quorum excluded may have promoted a standby in the
     /// meantime. The cluster's history then lacks that timeline, or uses its ID for another promotion.
     mutating func noteLostBranches(of former: Entry<ClusterDocument>) {
         guard let document, Generation(of: former.version.term) != raft.generation else { return }

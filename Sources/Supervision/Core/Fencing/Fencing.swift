@@ -267,8 +267,9 @@ extension Node {
     /// measured time that it takes to kill a busy Postgres.
     private static let deathTimeout = Duration.seconds(1)
 
-    /// A description of the fault if Postgres processes have survived a kill, and nil otherwise. Such processes
-    /// are blocked in the kernel, where no signal reaches them and from where they acknowledge nothing.
+    /// A description of the fault if Postgres processes have survived a kill, and nil otherwise. Such
+    /// processes are blocked in the kernel, where no signal reaches them and from where they acknowledge
+    /// nothing.
     var unkillable: String? {
         guard fence.isPostgresAlive, let since = fence.killingSince, now - since >= Node.deathTimeout else {
             return nil

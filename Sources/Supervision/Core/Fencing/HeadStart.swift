@@ -40,8 +40,8 @@ extension Node {
     /// machine was paused.
     mutating func giveHeadStart() {
         guard let silence = primarySilence, let voters = document?.voters else { return }
-        // The window must be long enough for the other voters' first `broadcastReportToVoters` message to arrive.
-        // With the longest allowed heartbeat interval, that message comes after 0.55 lease durations.
+        // The window must be long enough for the other voters' first `broadcastReportToVoters` message to
+        // arrive. With the longest allowed heartbeat interval, that message comes after 0.55 lease durations.
         let window = raft.timings.lease.scaled(by: 0.7)
         func isHeard(_ voter: MemberID) -> Bool {
             peers.report(of: voter).map { now - $0.at < window } ?? false

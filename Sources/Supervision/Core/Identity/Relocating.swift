@@ -190,8 +190,8 @@ extension Node {
     /// records for the member.
     var hasMoved: Bool { myRecord.map { $0.peerAddress != settings.member.peerAddress } ?? false }
 
-    /// Explains why no leader is elected if the cause is a duplicate machine, a member that was restored to an
-    /// older state, or voters at new addresses. Nil if it is none of these.
+    /// Explains why no leader is elected if the cause is a duplicate machine, a member that was restored to
+    /// an older state, or voters at new addresses. Nil if it is none of these.
     var identityBlockage: ClusterExplanation.WriteBlocker? {
         duplicateBlockage ?? rollbackBlockage ?? relocationBlockage
     }

@@ -5,8 +5,9 @@ public import Consensus
 /// 0.4 ignore it.
 public struct AddressClaim: Hashable, Codable, Sendable {
     public var member: Member
-    /// The agent processes with which the sender has decided to hold an election (see `VoterAddressChange.ElectionParticipants`),
-    /// one for each voter in the order of the voters' names. Nil if the sender has not decided yet.
+    /// The agent processes with which the sender has decided to hold an election (see
+    /// `VoterAddressChange.ElectionParticipants`), one for each voter in the order of the voters' names. Nil
+    /// if the sender has not decided yet.
     public var agents: [BootNonce]?
 }
 

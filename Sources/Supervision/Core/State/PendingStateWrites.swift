@@ -14,8 +14,8 @@ struct DeferredEffect: Sendable {
     func opened(by receipt: DurabilityReceipt) -> NodeEffect? { receipt.upTo >= token ? effect : nil }
 }
 
-/// Proof that all writes of the state file up to and including the token `upTo` are on disk. Only `PendingStateWrites`
-/// can create a receipt.
+/// Proof that all writes of the state file up to and including the token `upTo` are on disk. Only
+/// `PendingStateWrites` can create a receipt.
 struct DurabilityReceipt: Sendable {
     let upTo: NodeToken
 

@@ -5,8 +5,9 @@ import Consensus
 // When the WAL disk has room for fewer than `scarceSegments` segments, an alarm is raised. Below
 // `leastSegments`, `startObstacle` is set: Postgres is not started (rule `await-disk`), and the member is
 // unfit to be the Raft leader. If a primary's Postgres has stopped on such a disk, the ordinary rules perform
-// the failover. `mustGiveUpPrimaryRole` makes the member give up the primary role, `disarm-the-dead` withdraws the
-// permission to run Postgres as the primary, and `spent-epoch` hands the leadership to the best candidate.
+// the failover. `mustGiveUpPrimaryRole` makes the member give up the primary role, `disarm-the-dead`
+// withdraws the permission to run Postgres as the primary, and `spent-epoch` hands the leadership to the best
+// candidate.
 //
 // When the agent's state file can't be written, everything that depends on the write keeps waiting (protocol:
 // A disk that refuses). The member accepts no new Raft term, casts no vote and stores no new cluster state,

@@ -114,8 +114,8 @@ struct DiskSpaceTracker: Sendable {
     }
 
     /// Returns whether the next disk cleanup is due. A cleanup scans all files twice, so a slow cleanup is
-    /// followed by a pause of four times its duration. The pause is not extended if `terminatesWriters` is true,
-    /// which means that the cleanup must terminate writing transactions.
+    /// followed by a pause of four times its duration. The pause is not extended if `terminatesWriters` is
+    /// true, which means that the cleanup must terminate writing transactions.
     func isRoundDue(endsWriters: @autoclosure () -> Bool, at now: Instant) -> Bool {
         guard isFilling, let (end, took) = lastRound else { return isFilling }
         return now - end >= max(Self.roundInterval, endsWriters() ? .zero : took * 4)

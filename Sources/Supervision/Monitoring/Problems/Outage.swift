@@ -57,8 +57,8 @@ struct LastWriteTracker: Sendable {
 
     mutating func heldOnPurpose() { isHeldOnPurpose = true }
 
-    /// Updates the time of the last write from a `PrimaryAnnouncement`, which is the primary's status as the leader
-    /// announces it with each heartbeat.
+    /// Updates the time of the last write from a `PrimaryAnnouncement`, which is the primary's status as the
+    /// leader announces it with each heartbeat.
     mutating func heard(_ beacon: PrimaryAnnouncement, within heartbeat: Duration, at now: Instant) {
         if beacon.opened {
             worked(at: now - .milliseconds(min(max(0, beacon.stalledMilliseconds ?? 0), 1 << 40)))

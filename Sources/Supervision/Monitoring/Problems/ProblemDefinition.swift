@@ -13,8 +13,8 @@ public struct ProblemDefinition {
         case shutdownObstacle
         /// The problem is a member's absence, so the leader raises the alarm for the whole cluster.
         case absentMember
-        /// Like `ordinary`, but only a primary can detect the end of the problem. The alarm is therefore cleared
-        /// when the cluster becomes a standby cluster, which has no primary.
+        /// Like `ordinary`, but only a primary can detect the end of the problem. The alarm is therefore
+        /// cleared when the cluster becomes a standby cluster, which has no primary.
         case primary
         /// No member raises an alarm. The problem appears only in the list of current problems.
         case listedOnly
@@ -59,7 +59,8 @@ struct AlarmStartCondition: Sendable {
     }
 
     /// The affected member must have had the chance to report. Non-voters send their status reports only to
-    /// the leader, so without a leader only a voter can be missed. A new leader first waits one lease duration.
+    /// the leader, so without a leader only a voter can be missed. A new leader first waits one lease
+    /// duration.
     static let onceReportsWereDue = Self { node, problem, _ in
         node.leadership.map { node.now - $0.startedAt >= node.raft.timings.lease }
             ?? (node.document?.voters.contains(MemberID(problem.member ?? "")) == true)
@@ -75,8 +76,8 @@ struct AlarmEndCondition: Sendable {
         Self { node, _, _ in condition(node) }
     }
 
-    /// The alarm ends at once, unless the previous agent raised it. The new agent first needs time to find the
-    /// problem again.
+    /// The alarm ends at once, unless the previous agent raised it. The new agent first needs time to find
+    /// the problem again.
     static let whenNotFound = Self { node, alarm, _ in
         !alarm.isInherited || node.now - node.startedAt >= Node.settlingTime
     }

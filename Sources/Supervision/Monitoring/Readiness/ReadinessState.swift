@@ -9,8 +9,8 @@ struct ReadinessState: Sendable {
     enum ReadinessGrade: Comparable, Sendable {
         case barsClients, misreadsData, damaged
         /// The member's collations still need to be verified (see `PostgresReport.areCollationsUnchecked`).
-        /// This is not a fault, so `init(_:)` never produces this grade. Only `CandidateRank`, which ranks the
-        /// candidates for the primary role, assigns it.
+        /// This is not a fault, so `init(_:)` never produces this grade. Only `CandidateRank`, which ranks
+        /// the candidates for the primary role, assigns it.
         case unchecked
         case notReady, ready
 
