@@ -39,7 +39,7 @@ import Testing
                 var report = StatusReport(cluster: "main", node: "pg1")
                 report.document = Version(term: 6, index: 9)
                 json = try? encoder.encode(report)
-            default: json = try? encoder.encode([SharedSettingRow(key: "work_mem", value: "8MB")])
+            default: json = try? encoder.encode([ConfigShowRow(key: "work_mem", value: "8MB")])
             }
             if let json { server.send(id, data: Array(json)) }
             server.finish(id, .done)

@@ -71,9 +71,9 @@ struct SharedSettingsTests {
             "recovery_end_command",
             "ssl_passphrase_command", "primary_conninfo",
         ] {
-            #expect(SharedSettingRow(key: key, value: "s3cret").forEverybody.value == "(hidden)")
+            #expect(ConfigShowRow(key: key, value: "s3cret").forEverybody.value == "(hidden)")
         }
-        #expect(SharedSettingRow(key: "work_mem", value: "8MB").forEverybody.value == "8MB")
+        #expect(ConfigShowRow(key: "work_mem", value: "8MB").forEverybody.value == "8MB")
     }
 
     @Test func nothingIsGivenTwice() {

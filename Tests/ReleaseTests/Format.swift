@@ -46,7 +46,7 @@ struct Format: Sendable, CustomTestStringConvertible {
         Format(name: "restore-answer", type: RestoreHandler.RestorePointReply.self),
         Format(name: "upgrade-request", type: UpgradeHandler.UpgradeCheckRequest.self),
         Format(name: "upgrade-answer", type: UpgradeHandler.UpgradeCheckReply.self),
-        Format(name: "upgrade-report", type: UpgradeReport.self),
+        Format(name: "upgrade-report", type: UpgradeCheckReport.self),
         Format(name: "parcel-piece", type: CatalogArchivePiece.self),
         Format(name: "parcel-answer", type: CatalogArchiveLink.CatalogChunkReply.self),
         Format(name: "repository-note", type: RepositoryMetadata.self),

@@ -20,7 +20,7 @@ extension Cluster {
             return world.fail("second site", "no member follows \(member)")
         }
         upstream.applicationName = "standby_site"
-        (upstream.isBorrowed, upstream.foreignParameters) = (true, [:])
+        (upstream.usesSourceRole, upstream.foreignParameters) = (true, [:])
         site.postgres.openGate(towards: upstream)
     }
 

@@ -77,7 +77,7 @@ extension PostgresModel {
     ///
     /// - Parameter mayFallBack: an operation tries the former passwords; a walreceiver by itself does not.
     func loginRefusal(_ upstream: Upstream, mayFallBack: Bool) -> String? {
-        if upstream.isBorrowed { return nil }
+        if upstream.usesSourceRole { return nil }
         let security = directory?.configuration?.security
         if let tls = upstream.tls {
             guard let security, security.tls != .off else { return "the server does not support SSL" }

@@ -69,8 +69,8 @@ struct WALArchiveListing {
         guard sizes.count > 1 else { return sizes }
         let lows = runs.map(\.low.upperBound).max() ?? 0
         let fitting = sizes.filter { lows <= (1 << 32) / $0 }
-        // If the WAL continued into another 4 GB block, it has used the highest segment number that a block
-        // allows. Only the largest size that fits that number is then possible.
+        // A 4 GB block of WAL has 4 GB / size segments. If the WAL continued into the next block, the highest
+        // segment number seen is the last of its block. Only the largest fitting size agrees with that.
         return Set(runs.map(\.high)).count > 1 ? fitting.suffix(1) : fitting
     }
 }

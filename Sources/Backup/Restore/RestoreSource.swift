@@ -64,7 +64,7 @@ public struct RestoreSource: Hashable, Codable, Sendable {
         }
     }
 
-    /// Returns the pgBackRest runner that uses this member's configuration for the cluster's own repository.
+    /// Returns a runner for pgBackRest that uses the repository configured in the cluster, not `--from`.
     public func tool(on instance: PostgresInstance) -> PgBackRest {
         PgBackRest(instance, stanza: stanza, rank: rank ?? .first)
     }

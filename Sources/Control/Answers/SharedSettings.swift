@@ -2,7 +2,7 @@ internal import Config
 public import Supervision
 
 /// One setting, as a row of `matriarch config show`.
-public struct SharedSettingRow: Codable, Hashable, Sendable {
+public struct ConfigShowRow: Codable, Hashable, Sendable {
     public var key: String
     public var value: String
     /// A new value that the cluster has accepted, but that has not taken effect yet. It is nil if no change
@@ -108,14 +108,14 @@ extension SettingsChange {
     }
 }
 
-extension SharedSettingRow {
+extension ConfigShowRow {
     /// The lines of `matriarch config show` for the agents' shared settings, in the order of the manual.
-    public static func agentSettings(in document: ClusterDocument) -> [SharedSettingRow] {
+    public static func agentSettings(in document: ClusterDocument) -> [ConfigShowRow] {
         let now = Configuration.standard.withSharedSettings(of: document)
         let later = now.withWantedSettings(of: document)
         return Setting.shared.map { setting in
             let (value, next) = (setting.text(in: now), setting.text(in: later))
-            return SharedSettingRow(key: setting.key, value: value, becomes: value == next ? nil : next)
+            return ConfigShowRow(key: setting.key, value: value, becomes: value == next ? nil : next)
         }
     }
 }

@@ -137,7 +137,7 @@ struct PreAdoptionServer {
         let address = ["*", "0.0.0.0"].contains(listen) ? "127.0.0.1" : listen
         let given = ChildProcess.ownEnvironment
         var users: [String] = []
-        for user in [given["PGUSER"], old.operatorRole].compactMap(\.self) + StoredSuperusers.names(in: old)
+        for user in [given["PGUSER"], old.operatorRole].compactMap(\.self) + AuthidFileReader.names(in: old)
         where !users.contains(user) {
             users.append(user)
         }

@@ -77,8 +77,8 @@ struct ReleasedSettings {
         return all
     }
 
-    /// Returns the settings that the agent raised on the postmaster's command line, where they also overrode
-    /// ALTER SYSTEM.
+    /// Returns the settings that the agent increased to a required minimum. The agent passed them on the
+    /// postmaster's command line, so they were in force even if ALTER SYSTEM had set a lower value.
     func raised() throws -> [Entry] { try sizes() + walLevel() }
 
     /// Returns the cluster-wide settings from `matriarch config set`. For a value with which this Postgres

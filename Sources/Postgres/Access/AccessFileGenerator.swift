@@ -70,7 +70,7 @@ package struct AccessFileGenerator {
         named: HostAddressCache.AddressesByHostName = [:]
     ) throws {
         var configuration = configuration
-        if configuration.isBorrowing, let stored = StoredSuperusers.names(in: instance).first {
+        if configuration.isBorrowing, let stored = AuthidFileReader.names(in: instance).first {
             configuration.credentials.adminRole = stored
         }
         for name in configuration.credentials.roles where name.contains(where: { $0 == "\"" || $0.isNewline })

@@ -17,10 +17,10 @@ struct ReplicationLogin {
             kind = stage == .required ? "hostssl" : "host"
             // A standby cluster uses a replication role of its external source server. That role may have an
             // md5 password or no password, and the source may change the password at any time.
-            let isBorrowed =
+            let usesSourceRole =
                 configuration.isBorrowing && configuration.security?.ownCertificates.isEmpty == true
             let (strict, plain) =
-                isBorrowed ? ("cert", "md5") : ("scram-sha-256 clientcert=verify-full", "scram-sha-256")
+                usesSourceRole ? ("cert", "md5") : ("scram-sha-256 clientcert=verify-full", "scram-sha-256")
             method = stage == .required ? strict : plain
             identLines = ""
             return

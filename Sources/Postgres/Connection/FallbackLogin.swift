@@ -52,7 +52,7 @@ struct FallbackLogin {
         let isAdopted = [PreservedAdoptedSettings.fileName, SourceSettings.marker].map(instance.data)
             .contains(
                 where: Files.exists)
-        let stored = isAdopted ? StoredSuperusers.names(in: instance) : []
+        let stored = isAdopted ? AuthidFileReader.names(in: instance) : []
         for role in [instance.operatorRole].compactMap(\.self) + stored
         where !roles.contains(role) && role != instance.adminRole { roles.append(role) }
         return roles.filter(Self.isPlain)

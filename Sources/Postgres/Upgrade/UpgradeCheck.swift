@@ -3,7 +3,7 @@ public import Supervision
 
 /// The results of the checks before a major upgrade, from one member or merged from all members. The coding
 /// keys appear in the output of `matriarch upgrade --json`.
-public struct UpgradeReport: Codable, Sendable {
+public struct UpgradeCheckReport: Codable, Sendable {
     /// The problems that the checks found. A finding with the severity `alarm` prevents the upgrade.
     public var findings: [DiagnosticFinding]
     /// The estimated duration of the conversion in seconds, measured in a trial upgrade of the schema. It
@@ -60,14 +60,14 @@ public struct UpgradeCheck: Sendable {
 
     /// Runs the check for a member of a standby cluster. Such a member is cloned again instead of being
     /// converted, so the check only verifies that the new version's programs are installed.
-    public func runForClone(to major: Int, programs directory: String?) -> UpgradeReport {
+    public func runForClone(to major: Int, programs directory: String?) -> UpgradeCheckReport {
         let programs = PostgresPrograms(major: major, directory: directory)
         do {
             _ = try instance.find(programs, needing: ["postgres", "pg_basebackup", "pg_controldata"])
         } catch {
-            return UpgradeReport(findings: [DiagnosticFinding(.alarm, "upgrade", "\(error)")])
+            return UpgradeCheckReport(findings: [DiagnosticFinding(.alarm, "upgrade", "\(error)")])
         }
-        return UpgradeReport()
+        return UpgradeCheckReport()
     }
 
     /// Runs all checks for an upgrade to the version `major`. This call blocks, and so must not run on the
@@ -78,8 +78,8 @@ public struct UpgradeCheck: Sendable {
     ///     next to the current ones.
     ///   - rehearses: Whether to also run `pg_upgrade` on a copy of the schema. One member does that for the
     ///     whole cluster.
-    public func run(to major: Int, programs directory: String?, rehearses: Bool) -> UpgradeReport {
-        var report = UpgradeReport()
+    public func run(to major: Int, programs directory: String?, rehearses: Bool) -> UpgradeCheckReport {
+        var report = UpgradeCheckReport()
         do { try examine(major, directory, rehearses: rehearses, &report) } catch {
             report.findings.append(DiagnosticFinding(.alarm, "upgrade", "\(error)"))
         }
@@ -98,7 +98,9 @@ public struct UpgradeCheck: Sendable {
         return report
     }
 
-    private func examine(_ major: Int, _ directory: String?, rehearses: Bool, _ report: inout UpgradeReport)
+    private func examine(
+        _ major: Int, _ directory: String?, rehearses: Bool, _ report: inout UpgradeCheckReport
+    )
         throws
     {
         let programs = try newPrograms(of: major, in: directory)

@@ -11,7 +11,7 @@ struct UpgradeRehearsal {
     /// server must be stopped.
     let new: ScratchCluster
 
-    func run(_ report: inout UpgradeReport) throws {
+    func run(_ report: inout UpgradeCheckReport) throws {
         let old = try ScratchCluster("old", beside: instance, programs: instance.binDirectory, like: source)
         report.findings += try copySchema(to: old)
         let began = BootClock.now()

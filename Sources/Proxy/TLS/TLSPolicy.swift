@@ -4,8 +4,8 @@ internal import Platform
 /// to the file `session-keys` in the runtime directory.
 ///
 /// The file has a line `pass CIDR` for each network whose clients may have to present a client certificate to
-/// Postgres, so that their TLS must pass through. Private keys in PEM format follow, and then this node's
-/// server certificate. The line `shared key` means that all members have the private key of that certificate.
+/// Postgres, so that their TLS must pass through. This node's server certificate and private keys in PEM
+/// format follow. The line `shared key` means that all members have the private key of that certificate.
 struct TLSPolicy {
     static let fileName = "session-keys"
 

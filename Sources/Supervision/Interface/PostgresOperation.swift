@@ -115,7 +115,7 @@ public struct Upstream: Hashable, Codable, Sendable {
     public var tls: TLS?
     /// Whether `role` belongs to the external source of a standby cluster, and not to this cluster. Such a
     /// role may have no privilege other than replication.
-    public var isBorrowed = false
+    public var usesSourceRole = false
     /// The libpq connection parameters that replace the usual parameters for a member. It is nil unless the
     /// upstream server is the external source of a standby cluster.
     public var foreignParameters: [String: String]?

@@ -160,7 +160,7 @@ extension ClusterDocument {
             member: source.id, address: source.address, port: source.postgresPort, applicationName: name,
             slot: member.slotName, role: login.role, password: login.password, timeline: timeline,
             formerPasswords: login.formerPasswords, tls: login.tls(for: source.id),
-            isBorrowed: self.source != nil)
+            usesSourceRole: self.source != nil)
     }
 }
 

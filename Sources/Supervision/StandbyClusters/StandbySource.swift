@@ -90,7 +90,7 @@ extension ClusterDocument {
             member: MemberID("the source"), address: host.address, port: host.port,
             applicationName: login.parameters["application_name"] ?? sourceSlot, slot: sourceSlot,
             role: login.role, password: login.password, timeline: primary?.timeline ?? 0)
-        upstream.isBorrowed = true
+        upstream.usesSourceRole = true
         upstream.foreignParameters = login.parameters
         upstream.foreignParameters?["application_name"] = nil
         return upstream
@@ -156,8 +156,8 @@ public struct SourceClusterStatus: Hashable, Codable, Sendable {
         public var logins = 0
         /// The end of the primary's WAL at the port monitor's latest login; nil before the first login.
         public var primaryAt: WALPosition?
-        /// The reason why a restart of the source's primary since the latest login cannot be ruled out; nil
-        /// if it can.
+        /// Why the source's primary may have restarted since the latest login. It is nil if that primary has
+        /// certainly not restarted.
         public var lapse: String? =
             "this cluster's current leader has not streamed from the source cluster's primary"
 

@@ -66,13 +66,13 @@ struct ConfigCommand: Subcommand {
             + "to apply it"
     }
 
-    private func lines() -> AgentClient.Reply<[SharedSettingRow]> {
-        conversation.ask(.configShow, as: [SharedSettingRow].self)
+    private func lines() -> AgentClient.Reply<[ConfigShowRow]> {
+        conversation.ask(.configShow, as: [ConfigShowRow].self)
     }
 
     func show() -> ExitCode { lines().then(show) }
 
-    private func show(_ lines: [SharedSettingRow]) -> ExitCode {
+    private func show(_ lines: [ConfigShowRow]) -> ExitCode {
         if invocation.wantsJSON {
             let shared = lines.filter { $0.origin == nil }
             StandardOutput.write(jsonOf: Dictionary(shared.map { ($0.key, $0.value) }) { $1 })

@@ -105,14 +105,14 @@ struct UpgradeCommand: Subcommand {
     ///
     /// - Returns: The exit code and the members' report. The report is nil if the request failed, or if a
     ///   finding blocks the upgrade.
-    private func check(_ arguments: Arguments) -> (ExitCode, UpgradeReport?) {
+    private func check(_ arguments: Arguments) -> (ExitCode, UpgradeCheckReport?) {
         if arguments[.to] != nil {
             conversation.printLine(
                 "the members are checking whether the upgrade is possible; with many tables "
                     + "this can take minutes"
             )
         }
-        let reply = conversation.ask(nil, arguments, as: UpgradeReport.self, silence: nil)
+        let reply = conversation.ask(nil, arguments, as: UpgradeCheckReport.self, silence: nil)
         guard let report = reply.value else { return (reply.failed(), nil) }
         for finding in report.findings {
             let kind = finding.severity == .alarm ? "obstacle" : finding.severity.rawValue
@@ -149,7 +149,7 @@ struct UpgradeCommand: Subcommand {
     /// Submits the request, and then polls the status and prints each phase until the operation ends. `judge`
     /// derives the operation's progress from each status.
     private func carryOut(
-        _ arguments: Arguments, beside findings: UpgradeReport? = nil,
+        _ arguments: Arguments, beside findings: UpgradeCheckReport? = nil,
         judge: (StatusReport) -> UpgradeRequestState
     ) -> ExitCode {
         let (code, accepted) = conversation.askForChange(arguments)
@@ -183,7 +183,7 @@ struct UpgradeCommand: Subcommand {
             poller.timeoutExitCode, "the cluster is not ready yet (\(reason)): see `matriarch status`")
     }
 
-    private func conclude(_ answer: CommandAnswer, _ status: StatusReport, _ findings: UpgradeReport?)
+    private func conclude(_ answer: CommandAnswer, _ status: StatusReport, _ findings: UpgradeCheckReport?)
         -> ExitCode
     {
         let result = MergedJSONObject(first: answer, second: ["upgrade": status.upgrade])

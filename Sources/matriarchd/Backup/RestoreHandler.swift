@@ -76,8 +76,8 @@ final class RestoreHandler: PeerService {
         guard let primary = node.openPrimary else {
             return done(RestorePointReply(refusal: "the cluster has no primary that accepts writes"))
         }
-        // A quick request first tests whether the primary's agent answers at all. Otherwise a failed primary
-        // would cost the long timeout that archiving needs.
+        // The second request makes the primary archive its newest WAL, and so has a long timeout. A quick
+        // request first tests whether the primary's agent answers at all.
         peers.ask(primary, PeerRequests.clock, "", within: .seconds(3)) { [peers] clock in
             let silence = RestorePointReply(refusal: "the agent of the primary, \(primary), does not answer")
             if clock == nil { return done(silence) }

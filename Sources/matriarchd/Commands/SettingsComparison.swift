@@ -119,10 +119,10 @@ struct SettingsComparison {
     }
 }
 
-extension SharedSettingRow {
+extension ConfigShowRow {
     /// This line as an unprivileged user may see it: a value that may be a secret is replaced by a
     /// placeholder.
-    var forEverybody: SharedSettingRow {
-        SecretSettings.contains(key) ? SharedSettingRow(key: key, value: SecretSettings.placeholder) : self
+    var forEverybody: ConfigShowRow {
+        SecretSettings.contains(key) ? ConfigShowRow(key: key, value: SecretSettings.placeholder) : self
     }
 }

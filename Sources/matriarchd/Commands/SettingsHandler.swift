@@ -43,12 +43,12 @@ final class SettingsHandler: PeerService {
 
     /// Collects the lines for `matriarch config show`. The cluster-wide settings come first, followed by this
     /// member's values of the other parameters that automatic tuning covers.
-    func lines(for asker: ControlCredentials, _ done: @escaping ([SharedSettingRow]) -> Void) {
+    func lines(for asker: ControlCredentials, _ done: @escaping ([ConfigShowRow]) -> Void) {
         sharedLines(for: asker) { [inquiries] shared in
             inquiries.ownTunedSettings { tuned in
                 let others = (tuned ?? []).filter { setting in !shared.contains { $0.key == setting.name } }
                 let own = others.map { setting in
-                    var line = SharedSettingRow(key: setting.name, value: setting.value)
+                    var line = ConfigShowRow(key: setting.name, value: setting.value)
                     line.origin = setting.origin
                     line.remarks = setting.running.map { ["\($0) until a restart"] }
                     return line
@@ -60,11 +60,11 @@ final class SettingsHandler: PeerService {
 
     /// Collects a line for each committed cluster-wide setting, with remarks about the members that have
     /// another value.
-    private func sharedLines(for asker: ControlCredentials, _ done: @escaping ([SharedSettingRow]) -> Void) {
+    private func sharedLines(for asker: ControlCredentials, _ done: @escaping ([ConfigShowRow]) -> Void) {
         guard node.document?.postgresSettings.isEmpty == false else { return done(ownLines) }
         inquiries.settings { [ownLines] comparison in
             let lines = comparison.shared.map { setting in
-                var line = SharedSettingRow(key: setting.name, value: setting.value)
+                var line = ConfigShowRow(key: setting.name, value: setting.value)
                 if !asker.mayRunAllCommands { line = line.forEverybody }
                 let remarks =
                     comparison.departures(from: setting).map { $0.text(showsValue: asker.mayRunAllCommands) }
@@ -76,8 +76,8 @@ final class SettingsHandler: PeerService {
         }
     }
 
-    private var ownLines: [SharedSettingRow] {
-        node.document.map(SharedSettingRow.agentSettings) ?? []
+    private var ownLines: [ConfigShowRow] {
+        node.document.map(ConfigShowRow.agentSettings) ?? []
     }
 
     /// Handles `matriarch config export`. The reply waits until this node's copy of the cluster's state is as

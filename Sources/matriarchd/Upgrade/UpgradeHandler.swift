@@ -27,14 +27,14 @@ final class UpgradeHandler: PeerService {
     /// A member's reply to a poll for the result of its check.
     struct UpgradeCheckReply: Codable {
         /// The result of the check; nil while the member is still working on this request or an earlier one.
-        var report: UpgradeReport?
+        var report: UpgradeCheckReport?
     }
 
     let catalogArchives: CatalogArchiveLink
     private let limit = BackgroundJob.ConcurrencyLimit(1)
     /// The results of the most recent checks, with the newest last. Several are kept, so that concurrent
     /// commands each find their own result.
-    private var results: [(request: UpgradeCheckRequest, report: UpgradeReport)] = []
+    private var results: [(request: UpgradeCheckRequest, report: UpgradeCheckReport)] = []
 
     override init(node: any NodeView, loop: EventLoop, peers: PeerRequestDispatcher) {
         catalogArchives = CatalogArchiveLink(node: node, loop: loop, peers: peers)
@@ -74,10 +74,10 @@ final class UpgradeHandler: PeerService {
     }
 
     /// Polls all data members until each has finished its check, and merges their findings into one report.
-    private func check(_ request: UpgradeCheckRequest, _ done: @escaping (UpgradeReport) -> Void) {
+    private func check(_ request: UpgradeCheckRequest, _ done: @escaping (UpgradeCheckReport) -> Void) {
         let (members, unreachable) = (node.dataMembers, node.status().members.filter { !$0.reachable })
-        var (report, left) = (UpgradeReport(), members.count)
-        func take(_ result: UpgradeReport, from member: MemberID) {
+        var (report, left) = (UpgradeCheckReport(), members.count)
+        func take(_ result: UpgradeCheckReport, from member: MemberID) {
             report.seconds = result.seconds ?? report.seconds
             for var finding in result.findings {
                 finding.node = member.name
@@ -98,12 +98,12 @@ final class UpgradeHandler: PeerService {
             remedy: "start matriarchd on that member, or upgrade Matriarch there")
         for member in members {
             if unreachable.contains(where: { $0.name == member.name }) {
-                take(UpgradeReport(findings: [away]), from: member)
+                take(UpgradeCheckReport(findings: [away]), from: member)
                 continue
             }
             peers.poll(PeerRequests.upgradeCheck, next: { (member, request) }) { answer, silences in
                 guard answer?.report != nil || silences > Self.mostSilences else { return Self.pollInterval }
-                take(answer?.report ?? UpgradeReport(findings: [lost]), from: member)
+                take(answer?.report ?? UpgradeCheckReport(findings: [lost]), from: member)
                 return nil
             }
         }
@@ -126,7 +126,7 @@ final class UpgradeHandler: PeerService {
                 : check.run(to: request.major, programs: request.programs, rehearses: rehearses)
         } then: { [self] result in
             let report = result.get {
-                UpgradeReport(findings: [DiagnosticFinding(.alarm, "upgrade", "\($0)")])
+                UpgradeCheckReport(findings: [DiagnosticFinding(.alarm, "upgrade", "\($0)")])
             }
             results = results.suffix(7) + [(request, report)]
         }

@@ -44,7 +44,7 @@ struct Clone {
         try checkSource()
         let version = try DataDirectory.binaryVersion(instance)
         let isNew = DataDirectory.isAbsent(instance) && !Files.exists(instance.keptDirectory + "/PG_VERSION")
-        if !plan.source.isBorrowed {
+        if !plan.source.usesSourceRole {
             try ClonePrerequisiteCheck(plan: plan, context: context, isFirstClone: isNew).wait(doing)
         }
         try context.cancellation.check(doing)
@@ -62,7 +62,8 @@ struct Clone {
         if !isResumed { try installer.removeUnfinished(spaces) }
         let parent = Files.directory(of: instance.dataDirectory)
         let beside = spaces.filter { $0.sharesDisk(with: parent) }
-        let bytes = plan.source.isBorrowed ? 0 : try Self.bytes(of: plan.source, with: beside, in: context)
+        let bytes =
+            plan.source.usesSourceRole ? 0 : try Self.bytes(of: plan.source, with: beside, in: context)
         let restorer = plan.backup.flatMap {
             bytes < $0.leastBytes && !isResumed
                 ? nil : RepositoryClone(backup: $0, source: plan.source, context: context)
@@ -98,7 +99,7 @@ struct Clone {
             try SourceSettings(source: plan.source, context: context).write(
                 into: instance.unfinishedDirectory)
         }
-        if !plan.source.isBorrowed { try fetchLinkedSettings(areLinks: !isRestored) }
+        if !plan.source.usesSourceRole { try fetchLinkedSettings(areLinks: !isRestored) }
         try grantGroupAccess(spaces)
         try RepositoryClone.forbidResuming(instance)
     }
@@ -186,7 +187,7 @@ struct Clone {
     private func tablespaces() throws -> [Tablespace] {
         let session: Connection
         do { session = try context.openSession(at: plan.source) } catch {
-            guard plan.source.isBorrowed, !error.isTransient else { throw error }
+            guard plan.source.usesSourceRole, !error.isTransient else { throw error }
             // The role of a standby cluster's source may be unable to run queries, so the tablespaces of the
             // local data are assumed. pg_basebackup writes any other tablespace to its original path, if that
             // path is empty.

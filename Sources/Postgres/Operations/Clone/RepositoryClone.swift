@@ -111,7 +111,7 @@ struct RepositoryClone {
     /// a backup from before checksums were switched on or off would produce a member that differs from the
     /// others.
     private func checkProperties() throws {
-        guard !source.isBorrowed else { return }
+        guard !source.usesSourceRole else { return }
         let wanted = try DataProperties(askedOf: try context.openSession(at: source))
         let restored = try ControlData.read(instance, directory: directory).properties
         guard let difference = restored.differences(from: wanted).first else { return }

@@ -109,7 +109,7 @@ struct Rewind {
         var timeline = try checkpointTimeline(session)
         // The source of a standby cluster is at another site, so no heartbeat announces its checkpoint. The
         // rewind waits for the checkpoint here, because repeated failures would lead to a clone.
-        while plan.source.isBorrowed, timeline < plan.source.timeline {
+        while plan.source.usesSourceRole, timeline < plan.source.timeline {
             try context.cancellation.check(doing)
             context.tell(.progress("waiting for the primary's first checkpoint on its new timeline"))
             Deadline.pause(.seconds(1))

@@ -38,7 +38,7 @@ struct ClientCheck {
         _ own: Upstream, at instance: PostgresInstance, _ report: inout ReadinessReport
     ) {
         var faults: [ReadinessFault] = []
-        var isBarred = !ownAddressBarredUntil.isPast || own.isBorrowed
+        var isBarred = !ownAddressBarredUntil.isPast || own.usesSourceRole
         do throws(PostgresError) {
             if !isBarred {
                 try own.logIn(from: instance, databases: AgentDatabase(instance: instance).candidates)

@@ -239,7 +239,7 @@ extension Node {
         return promotion.answer(of: member)?.unpromotable == nil
     }
 
-    /// Returns a list, for a message, of the voters that have not given a final answer to the freeze request.
+    /// Returns text for the operator that lists the voters for which the freeze is still waiting.
     private func missing(_ document: ClusterDocument, _ promotion: PromotionProgress) -> String {
         document.voters.all.filter { !promotion.isFinal($0) }.map { member in
             switch promotion.answer(of: member)?.verdict {

@@ -27,8 +27,8 @@ public struct PrimaryFault: Hashable, Codable, Sendable {
 /// Each member reports the last fault that it had as the primary. If a new primary has the same fault, it
 /// continues counting from the count of the member whose timeline it branched from.
 extension Node {
-    /// The number of consecutive primaries with the same fault at which failovers stop. The last of these
-    /// primaries is not replaced because of that fault.
+    /// Failovers stop once this many primaries in a row have had the same fault. The last of these primaries
+    /// keeps its role despite the fault.
     static let loopLength = 3
     /// How long a primary must run without a fault to count as healthy. A fault after this time is not
     /// considered inherited from the previous primary, and the primary's own earlier faults are forgotten.

@@ -5,7 +5,7 @@ internal import Platform
 ///
 /// The reader includes dead rows, and ignores changes that are only in the WAL. The names are therefore only
 /// candidates, and only a successful login confirms a name.
-package enum StoredSuperusers {
+package enum AuthidFileReader {
     /// The OID of pg_authid.
     private static let catalog = 1260
     private static let pageBytes = 8192
