@@ -36,6 +36,10 @@ struct SwarmTests {
         #expect(outcome.violation == nil && outcome.lostWrites > 0)
     }
 
+    @Test(.tags(.longSweep)) func aLeaderThatIsCloningASourceWithAnotherHistoryAcceptsReinit() {
+        #expect(simulation(68, minutes: 10).run().violation == nil)
+    }
+
     @Test(.tags(.sweep), arguments: 1...4 as ClosedRange<UInt64>)
     func aFewSeedsGiveNoCauseForComplaint(_ seed: UInt64) {
         let outcome = simulation(seed, minutes: 2).run()

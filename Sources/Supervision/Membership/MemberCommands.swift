@@ -228,7 +228,11 @@ extension Node {
         else {
             return .refused("\(member) is not reachable: start it first")
         }
-        if [.cloning, .rewinding, .joining].contains(heard.dataState), heard.state != .failed {
+        // A leader that is cloning a source which it may not follow waits for exactly this command.
+        let acceptsNewSource = member == me && hasLeftSourceHistory
+        if [.cloning, .rewinding, .joining].contains(heard.dataState), heard.state != .failed,
+            !acceptsNewSource
+        {
             return .refused("\(member) is already \(heard.dataState.rawValue)")
         }
         // Paused WAL replay blocks the command only while the member runs as a standby. If its Postgres is
@@ -240,7 +244,7 @@ extension Node {
         // The leader of this standby cluster is cloned again because its WAL history differs from that of the
         // external primary. The other members share the leader's old history. Incrementing the counter makes
         // each of them compare its WAL with its upstream's WAL.
-        if member == me, hasLeftSourceHistory { next.sourceReplacements += 1 }
+        if acceptsNewSource { next.sourceReplacements += 1 }
         stepRaft(.propose(next))
         return CommandAnswer(
             verdict: .accepted,
