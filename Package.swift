@@ -194,7 +194,7 @@ let package = Package(
         tests("CommandTests", ["Lab", "Platform", "TestSupport"]),
         tests("ClusterTests", ["Config", "Consensus", "Lab", "matriarch-lab", "Platform", "TestSupport"]),
         tests(
-            "PackageTests", ["Lab", "Platform", "TestSupport"],
+            "PackageTests", ["Lab", "Nemesis", "Platform", "TestSupport"],
             exclude: [
                 "boot.sh", "container.sh", "image.sh", "root.sh", "untyped-blocks.txt", "upgrades.sh",
                 "watchdog.sh",

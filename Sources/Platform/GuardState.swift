@@ -52,6 +52,9 @@ public struct GuardState: Hashable, Sendable {
     /// if suspension is not allowed, so that Postgres is killed at `deadline`.
     public let suspensionEnd: Deadline?
     public let isSuspended: Bool
+    /// The time until which Postgres was able to run under the lease that has expired. It is nil if no lease
+    /// has expired, and from a guard before release 0.6.
+    public let ranUntil: Instant?
 
     /// Parses the guard's state from text of the form "mode=… epoch=… …". Returns nil if the text is
     /// malformed. Unknown keys are ignored, because a newer guard may add keys.
@@ -84,6 +87,7 @@ public struct GuardState: Hashable, Sendable {
         let end = values["suspend"].flatMap { Int64($0) } ?? 0
         suspensionEnd = end == 0 ? nil : Deadline(nanoseconds: end)
         isSuspended = values["suspended"] == "1"
+        ranUntil = values["ran"].flatMap { Int64($0) }.flatMap { $0 == 0 ? nil : Instant(nanoseconds: $0) }
     }
 
     private static func exit(_ text: Substring) -> PostmasterExit? {

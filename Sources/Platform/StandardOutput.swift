@@ -42,6 +42,7 @@ public enum StandardOutput {
 
     /// Whether standard output is a terminal.
     public static var isTerminal: Bool { isatty(STDOUT_FILENO) == 1 }
+    public static var isStandardErrorTerminal: Bool { isatty(STDERR_FILENO) == 1 }
 
     /// The size of the terminal, or nil if standard output is not a terminal or its size is unknown.
     public static var size: (columns: Int, rows: Int)? {

@@ -132,7 +132,7 @@ extension Node {
         rejoin.heard(beacon, whileJoining: isJoiningAtRest)
         noteSlots(beacon)
         archiving.heard(beacon)
-        writeTrail.heard(beacon, within: raft.timings.heartbeat, at: now)
+        interruptions.heard(beacon, within: raft.timings.heartbeat, at: now)
         for line in envelope.roster ?? [] where line.member != me {
             peers.heard(line, at: now)
             if let seen = line.witnessed { recordSeenSequence(seen) }

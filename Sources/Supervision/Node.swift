@@ -65,7 +65,7 @@ public struct Node: Sendable {
     var requests = PendingRequests()
     var announcer = AnnouncementState()
     var alarms = AlarmTracker()
-    var writeTrail = LastWriteTracker()
+    var interruptions = WriteInterruptionTracker()
 
     // State that `step` itself maintains.
     private(set) var now: Instant
@@ -214,7 +214,7 @@ public struct Node: Sendable {
         case .guardReported(let report): guardReported(report)
         case .guardLost: guardLost()
         case .postgresReported(let report): postgresReported(report)
-        case .writeProbed(let began, let error): health.writes.probed(began: began, error: error)
+        case .writeProbed(let began, let error): writeProbed(began: began, error: error)
         case .healthReported(let report):
             health.reported(report)
             space.measured(report.disk, at: now)
@@ -291,7 +291,6 @@ public struct Node: Sendable {
         noteFollowing()
         observeHealth()
         rejoin.observe(store.data.state)
-        recordDurabilityChange()
         announce()
     }
 
@@ -424,7 +423,6 @@ public struct Node: Sendable {
         postgres.guardChanged(isAlive: report.isPostgresAlive)
         stepRaft(.guardChanged(report.epoch.map { .armed(epoch: $0) } ?? .disarmed))
         if report.isSuspended, before?.isSuspended != true {
-            writeTrail.suspended(at: now)
             if let round = jobs[.archive] { emit(.cancelOrder(round.id)) }
             recordSuspension()
         }
@@ -470,7 +468,7 @@ public struct Node: Sendable {
 
     mutating func postgresReported(_ report: PostgresReport) {
         guard !isOfSuspension(report), postgres.reported(report) else { return }
-        writeTrail.polled(report)
+        interruptions.polled(report)
         replay.observe(report, limit: document?.maximumReplayTime)
         // Somebody changed a setting that the agent manages. Forgetting the applied configuration makes
         // the rules configure Postgres again.

@@ -23,12 +23,13 @@ static int describe(const struct guard *guard, char *text, size_t size) {
     if (postgres->has_exited) {
         snprintf(exited, sizeof exited, "%d:%" PRId64, postgres->exit_code, postgres->exited_at);
     }
+    bool is_expired = guard->lease.epoch == 0 || guard->lease.suspended;
     return snprintf(text, size,
         "mode=%s epoch=%" PRIu64 " deadline=%" PRId64 " disarmed=%" PRIu64 " postmaster=%d start=%" PRIu64
-        " exit=%s killed=%" PRId64 " ending=%s doomed=%d suspend=%" PRId64 " suspended=%d",
+        " exit=%s killed=%" PRId64 " ending=%s doomed=%d suspend=%" PRId64 " suspended=%d ran=%" PRId64,
         mode, guard->lease.epoch, guard->lease.deadline, guard->lease.disarmed, postgres->pid,
         postgres->start_ticks, exited, postgres->killed_at, endings[postgres->ending], postgres->doomed,
-        suspension_end(guard), guard->lease.suspended);
+        suspension_end(guard), guard->lease.suspended, is_expired ? guard->ran_until : 0);
 }
 
 /// Sends one packet without blocking. Returns false if that fails, for example because the client has stopped

@@ -120,6 +120,12 @@ struct guard {
     struct lease lease;
     struct postgres postgres;
     struct suspension suspension;
+    /// The time at which the guard last checked the lease.
+    int64_t checked_at;
+    /// After a lease has expired: the time until which Postgres was able to run under it. That is the
+    /// deadline, or the guard's last check if the whole machine was frozen at the deadline. It is 0 before
+    /// any expiry, and after a new epoch is armed. The agent uses it only to report the downtime.
+    int64_t ran_until;
     struct watchdog watchdog;
     struct connection connections[CONNECTION_LIMIT];
     /// The number of `connections` in use, and the file descriptors that the main loop polls.

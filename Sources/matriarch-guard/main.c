@@ -55,6 +55,9 @@ static void fence(struct guard *guard, const char *reason) {
     socket_event(guard, event);
 }
 
+/// If the guard notices a deadline this many nanoseconds late, it assumes that the machine was frozen.
+#define FROZEN_AFTER (250 * 1000000LL)
+
 /// Kills or suspends Postgres if it may no longer run: its lease has expired, its shutdown takes too long, it
 /// has neither a lease nor standby.signal, or the watchdog device is about to reset the machine. Also
 /// continues a suspension or a kill that is in progress.
@@ -64,6 +67,13 @@ static void enforce(struct guard *guard) {
     struct postgres *postgres = &guard->postgres;
     int64_t now = boottime();
     bool expired = guard->lease.epoch != 0 && !guard->lease.suspended && now >= guard->lease.deadline;
+    if (expired) {
+        bool was_frozen = now - guard->lease.deadline > FROZEN_AFTER;
+        guard->ran_until = was_frozen ? guard->checked_at : guard->lease.deadline;
+    } else if (guard->lease.epoch != 0 && !guard->lease.suspended) {
+        guard->ran_until = 0;
+    }
+    guard->checked_at = now;
     if (expired && !suspension_begin(guard)) fence(guard, "deadline");
     const char *broken = guard->lease.suspended ? suspension_tend(guard) : NULL;
     if (broken != NULL) fence(guard, broken);
@@ -83,7 +93,9 @@ static void set_timer(struct guard *guard) {
     const struct postgres *postgres = &guard->postgres;
     int64_t now = boottime(), next = INT64_MAX;
     #define NOT_AFTER(time) if ((time) < next) next = (time)
-    if (guard->lease.epoch != 0) NOT_AFTER(guard->lease.suspended ? guard->suspension.look_at : guard->lease.deadline);
+    if (guard->lease.epoch != 0) {
+        NOT_AFTER(guard->lease.suspended ? guard->suspension.look_at : guard->lease.deadline);
+    }
     if (postgres->pid != 0 && guard->lease.epoch == 0) NOT_AFTER(now + STANDBY_POLL);
     if (postgres->ending == ENDING_STOP) NOT_AFTER(postgres->stop_at);
     if (guard->watchdog.fd >= 0) NOT_AFTER(now + WATCHDOG_PAUSE);

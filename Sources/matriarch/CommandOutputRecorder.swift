@@ -14,7 +14,7 @@ enum CommandOutputRecorder {
 
     /// The maximum number of error lines that are kept. A limit is needed because `status --watch` may print
     /// errors for days.
-    private static let errorLimit = 50
+    private static let errorLimit = 101
     private static let state = Mutex(State())
 
     /// Prints `text` on stderr. Text that begins with `matriarch: ` or `matriarchd: ` counts as an error, and

@@ -23,6 +23,23 @@ import Testing
         #expect(findings.map(\.node) == ["pg3", "pg2"] && findings.allSatisfy(\.needsOperator))
     }
 
+    @Test func aClusterWithoutBackupsGetsANote() {
+        var report = StatusReport(cluster: "main", node: "pg1")
+        report.writable = true
+        report.members = ["pg1", "pg2", "pg3"].map(healthy)
+        let notes = report.findings.filter { $0.subject == "backup" }
+        #expect(notes.map(\.severity) == [.note] && notes.first?.text.contains("no backups") == true)
+    }
+
+    @Test func aSubjectWithAWarningIsNotListedAsOK() {
+        let findings = [
+            DiagnosticFinding(.ok, "lease", "fine"), DiagnosticFinding(.ok, "disk", "fine"),
+            .advice("lease", "slow", remedy: "look"),
+        ]
+        let view = DoctorView(findings: findings, screen: TerminalFormatter(hasColours: false, width: nil))
+        #expect(view.text.contains("OK: disk\n"))
+    }
+
     @Test func whatOfAMachineHurtsIsNamed() {
         #expect(subjects { _ in } == ["machine ok"])
         #expect(subjects { $0.disks[0].freeBytes = 1 << 30 } == ["disk warning"])
@@ -64,10 +81,10 @@ import Testing
         var report = StatusReport(cluster: "main", node: "pg1")
         report.writable = true
         report.members = ["pg1", "pg2", "pg3"].map(healthy)
-        #expect(report.findings.map(\.severity) == [.ok])
+        #expect(report.findingsBesideBackups.map(\.severity) == [.ok])
         let reason = "max_connections = 100 is below the primary's 150"
         report.members[1].reason = reason
-        let findings = report.findings
+        let findings = report.findingsBesideBackups
         #expect(findings.map(\.text) == [reason] && findings[0].needsOperator)
         #expect(findings.first?.node == "pg2" && findings.first?.remedy == "matriarch explain pg2")
     }
@@ -88,7 +105,7 @@ import Testing
         report.members[1].reason = "its replay is delayed (recovery_min_apply_delay = 1h)"
         report.members[1].reasonCode = .keptBehind
         report.members[1].lagBytes = 1 << 30
-        #expect(report.findings.map(\.severity) == [.note])
+        #expect(report.findingsBesideBackups.map(\.severity) == [.note])
     }
 
     @Test func aCheckThatFailsIsNamed() {
@@ -96,8 +113,8 @@ import Testing
         report.writable = true
         report.members = ["pg1", "pg2", "pg3"].map(healthy)
         report.members[1].checks = .init(total: 3, failing: ["vm"])
-        #expect(report.findings.map(\.text) == ["check vm fails"])
-        #expect(report.findings.first?.remedy == "matriarch checks pg2")
+        #expect(report.findingsBesideBackups.map(\.text) == ["check vm fails"])
+        #expect(report.findingsBesideBackups.first?.remedy == "matriarch checks pg2")
     }
 
     /// The answer was a minute on its way back, which is nobody's wrong clock.
@@ -117,9 +134,10 @@ import Testing
         report.writable = true
         report.members = ["pg1", "pg2", "pg3"].map(healthy)
         for index in 0..<3 { report.members[index].version = index == 1 ? "15.17" : "15.18" }
-        #expect(report.findings.map(\.subject) == ["versions"])
+        #expect(report.findingsBesideBackups.map(\.subject) == ["versions"])
         #expect(
-            report.findings.first?.text == "the members run different versions of PostgreSQL: 15.17, "
+            report.findingsBesideBackups.first?.text
+                == "the members run different versions of PostgreSQL: 15.17, "
                 + "15.18")
     }
 
@@ -134,7 +152,7 @@ import Testing
         var gone = line
         (gone.name, gone.reachable) = ("pg3", false)
         report.members = [line, gone]
-        let findings = report.findings
+        let findings = report.findingsBesideBackups
         #expect(Set(findings.map(\.subject)) == ["cluster", "member", "settings"])
         #expect(findings.contains { ["state failed", "lag is 1 GB", "audit"].allSatisfy($0.text.contains) })
         for finding in findings where finding.needsOperator {
@@ -147,7 +165,7 @@ import Testing
     @Test func whoHasNoClusterIsNotSentInACircle() {
         var report = StatusReport(cluster: "main", node: "pg1")
         report.reason = "found 1 of the 3 founders"
-        let findings = report.findings
+        let findings = report.findingsBesideBackups
         #expect(findings.map(\.severity) == [.alarm])
         #expect(findings[0].text.contains("not in a cluster yet") && findings[0].text.contains("1 of the 3"))
         #expect(findings[0].remedy?.contains("explain") == false)
@@ -163,7 +181,7 @@ import Testing
             line.wantedRegion = name == "pg2" ? nil : "ams"
             return line
         }
-        let finding = report.findings.first { $0.subject == "settings" }
+        let finding = report.findingsBesideBackups.first { $0.subject == "settings" }
         #expect(finding?.text.hasPrefix("primary_region = 'ams' on pg1, pg3 has no effect") == true)
         #expect(
             finding?.remedy == "to keep the current primary region, set primary_region = 'scl' on those "
@@ -193,4 +211,8 @@ import Testing
 
                 """)
     }
+}
+
+extension StatusReport {
+    fileprivate var findingsBesideBackups: [DiagnosticFinding] { findings.filter { $0.subject != "backup" } }
 }

@@ -75,6 +75,34 @@ import Testing
         #expect(story.text == "pg2 took over from pg1: Postgres on pg1 has ended: signal 9")
     }
 
+    @Test func eachOfTwoCrashesInARowIsTheCauseOfItsOwnTakeover() {
+        let events = [
+            event(60, "pg1", 1, "postgres-ended", "Postgres on pg1 has exited"),
+            event(60.3, "pg2", 2, "open", cause: .givenUp, from: "pg1", phases: [("open", 200)]),
+            event(70, "pg2", 2, "postgres-ended", "Postgres on pg2 has exited"),
+            event(70.3, "pg1", 3, "open", cause: .givenUp, from: "pg2", phases: [("open", 200)]),
+        ]
+        let texts = HistoryEntry.folded(events).map {
+            if case .story(let story) = $0 { story.text } else { "" }
+        }
+        #expect(
+            texts == [
+                "pg2 took over from pg1: Postgres on pg1 has exited",
+                "pg1 took over from pg2: Postgres on pg2 has exited",
+            ])
+    }
+
+    @Test func aTakeoverShowsTheDowntimeUpToItsFirstCommit() {
+        var opening = event(10, "pg1", 2, "open", cause: .returned)
+        var record = event(13, "pg1", 2, "downtime", cause: .returned)
+        opening.downtime = Outage(milliseconds: 8000, isLowerBound: true)
+        record.downtime = Outage(milliseconds: 11_000, isLowerBound: false)
+        let stall = event(20, "pg1", 2, "downtime")
+        let merged = LoggedEvent.merged([[opening, record, stall]])
+        #expect(merged.map(\.kind) == ["open", "downtime"] && merged[0].downtime == record.downtime)
+        #expect(HistoryEntry.folded(merged).last == .event(stall))
+    }
+
     /// pg2's clock is 0.4 s behind: its election must not come before the end of the term that it ended.
     @Test func whereClocksDifferTheTermDecides() {
         let old = [event(10, "pg1", 1, "a"), event(20.3, "pg1", 1, "b")]

@@ -19,6 +19,7 @@ enum Manual {
         ],
         "ansible": ["Set a cluster up", "Patch the cluster"],
         "parameters": ["Set a parameter on all members", "Keep the settings in a file"],
+        "hooks": ["Send alarms by mail", "Test the hook"],
         "readiness": ["Readiness"],
         "services": ["Changing settings"],
         "databases": ["An application", "Other users and databases"],

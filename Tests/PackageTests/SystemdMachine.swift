@@ -65,6 +65,11 @@ final class SystemdMachine {
         removeCgroups()
     }
 
+    /// Freezes all its processes, as a paused virtual machine is frozen, or lets them run again.
+    func setFrozen(_ isFrozen: Bool) throws {
+        try Tool.run(["sh", "-c", "echo \(isFrozen ? 1 : 0) > \"$0\"/cgroup.freeze", cgroup])
+    }
+
     /// Switches it on again if it has ended by itself, as at a reboot.
     ///
     /// - Returns: whether it had.

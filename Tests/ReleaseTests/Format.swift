@@ -31,6 +31,7 @@ struct Format: Sendable, CustomTestStringConvertible {
         Format(name: "access-trial", type: AccessRulesTestResult.self),
         Format(name: "member-setting", type: MemberSetting.self),
         Format(name: "session-page", type: SessionListPage.self),
+        Format(name: "hook-test", type: HookTestResult.self),
         Format(name: "account-step", type: AccountRequestMessage.self),
         Format(name: "relay-step", type: SessionRelayRequest.self),
         Format(name: "account-progress", type: AccountRequestReply.self),

@@ -1,4 +1,5 @@
 import Config
+import Consensus
 import Control
 import Glibc
 import Platform
@@ -83,18 +84,21 @@ extension Surface {
         (configuration.clusterName, configuration.nodeName) = ("the-cluster", "the-node")
         configuration.nodeAddress = "the-address"
         let loop = try EventLoop()
-        let hooks = try Hooks(loop: loop)
-        var left: [Hooks.HookEvent] =
-            [
-                .beforePromote, .afterPromote, .alarm(kind: "KIND", text: "TEXT"),
-                .resolved(kind: "KIND", text: "TEXT"),
-            ]
-            + TypeFacts.cases(of: MemberRole.self).map { .role($0) }
-        func callNext() {
-            guard let occasion = left.popLast() else { return loop.stop() }
-            hooks.call(occasion, configuration, term: 4711, then: callNext)
+        let hooks = try Hooks(configuration, loop: loop)
+        for level in [EventRecord.Level.alarm, .notice] {
+            var event = EventRecord(
+                at: .zero, term: 4711, member: "a", kind: "KIND", level: level, text: "TEXT")
+            event.alarm = Problem.Key(kind: "KIND")
+            hooks.note(event)
         }
-        callNext()
+        hooks.precede(term: 4711) {
+            for role in [.primary] + TypeFacts.cases(of: MemberRole.self) { hooks.note(role, term: 4711) }
+            hooks.finish { stopAfterAlarms() }
+        }
+        func stopAfterAlarms() {
+            if (try? place.read("hook.calls"))?.contains("hook resolved") == true { return loop.stop() }
+            loop.after(.milliseconds(10), stopAfterAlarms)
+        }
         loop.run()
         return try place.read("hook.calls").split(separator: "\n").map(String.init)
     }

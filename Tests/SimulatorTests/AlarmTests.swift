@@ -184,7 +184,58 @@ import Testing
         cluster.hangStorage(primary, false)
         for machine in machines { machine.resume(clockToo: false) }
         cluster.run(for: .seconds(10))
-        try cluster.expectTrueDowntime(isLowerBound: true)
+        try cluster.expectTrueDowntime()
+    }
+
+    @Test func aHealthyPrimaryThatLosesItsMajorityIsNotBlamed() throws {
+        let (cluster, primary, others) = try whole { $0.suspendsPrimary = true }
+        others.forEach(cluster.crash)
+        cluster.run(for: .seconds(90))
+        others.forEach(cluster.boot)
+        settle(cluster)
+        #expect(!cluster.calls.contains { $0.contains("postgres-hung") }, "\(cluster.calls)")
+        let failover = try #require(cluster.world.tally.told.last { $0.isOf(.failover) })
+        #expect(
+            failover.text.contains("\(primary) lost contact with a majority of the voters"), "\(failover)")
+    }
+
+    @Test(arguments: [true, false]) func aFreezeOfAllMachinesHasItsWholeDowntime(suspends: Bool) throws {
+        let (cluster, primary, others) = try whole { $0.suspendsPrimary = suspends }
+        let machines = ([primary] + others).compactMap(cluster.world.machine)
+        for machine in machines { machine.pause(clockToo: false) }
+        cluster.run(for: .seconds(14))
+        for machine in machines { machine.resume(clockToo: false) }
+        cluster.run(for: .seconds(30))
+        try cluster.expectTrueDowntime()
+        #expect(cluster.outage?.reason?.contains("\(primary) stalled") == true, "\(cluster.outage)")
+    }
+
+    @Test func aPauseOfThePrimarysAgentAloneIsNoInterruption() throws {
+        let (cluster, primary, _) = try whole()
+        let before = cluster.world.tally.told.count
+        let agent = try #require(cluster.world.machine(primary)).agent.process
+        agent.pause()
+        cluster.run(for: .milliseconds(3200))
+        cluster.world.schedule.resume(agent)
+        settle(cluster)
+        #expect(cluster.primary == primary && cluster.world.tally.told.dropFirst(before).isEmpty)
+    }
+
+    @Test func aMemberThatStopsWithAFileThatCannotStartIsAnAlarmAtOnce() throws {
+        let (cluster, primary, others) = try whole(5)
+        let agent = try #require(cluster.world.machine(others[0])).agent
+        var settings = try #require(agent.node).settings
+        settings.startFailure = "unknown setting"
+        agent.reload(settings)
+        cluster.ask(.stop, of: others[0])
+        cluster.run(for: .seconds(15))
+        #expect(cluster.calls == ["alarm member-stopped/\(others[0])"])
+        cluster.switchover(to: others[1], at: primary)
+        cluster.run(for: .seconds(30))
+        #expect(cluster.explanation(by: others[1])?.alarms?.first?.cause.contains("unknown setting") == true)
+        cluster.startAgent(others[0])
+        settle(cluster)
+        #expect(cluster.calls == ["alarm", "resolved"].map { "\($0) member-stopped/\(others[0])" })
     }
 
     @Test func commitsThatStallAgainAreOneAlarm() throws {
@@ -198,6 +249,7 @@ import Testing
         }
         settle(cluster)
         #expect(cluster.calls == ["alarm writes-stuck/\(primary)", "resolved writes-stuck/\(primary)"])
+        #expect(cluster.world.tally.told.last?.text.contains(#/after 3 interruptions; .* [56] s of/#) == true)
     }
 
     @Test func noMomentOfASwitchoverShowsAnAlarm() throws {

@@ -16,11 +16,16 @@ import Testing
         }
     }
 
-    /// Problems are folded in the order of the kinds, so a cause that comes later would not be found.
+    /// Problems are folded in the order of the kinds, so a cause that comes later would not be found. The
+    /// exception is the three kinds that say that a member is out of service. Any of them explains the
+    /// others.
     @Test func aKindCausesOnlyKindsThatAreDeclaredAfterIt() throws {
         let all = ProblemKind.allCases
         for (index, kind) in all.enumerated() {
-            let earlier = kind.definition.causes.filter(all[..<index].contains)
+            let outOfService: [ProblemKind] = [.notReady, .cutOff, .memberDown]
+            let earlier = kind.definition.causes.filter(all[..<index].contains).filter {
+                !(outOfService.contains(kind) && outOfService.contains($0))
+            }
             #expect(earlier == [], "\(kind.rawValue)")
         }
     }

@@ -28,6 +28,9 @@ import Testing
         "Sources/Control/Answers/ScheduledCommand+Date.swift": "the date of a scheduled command",
         "Sources/HTTP/StatusReportJSON.swift": "the date of a scheduled command",
         "Sources/matriarchd/Storage/AlarmFile.swift": "the age of an alarm, through a reboot",
+        "Sources/matriarchd/Hooks/Hooks.swift": "the date in a call of the hook that is sent late",
+        "Sources/Postgres/PgBackRest/ArchivePushScript.swift":
+            "whether an error is recent enough to be shown",
         "Sources/HTTP/StatusPage.swift": "the time at which a page was written",
         "Sources/matriarchd/Reporting/StatusPublisher.swift": "the dates in `status`",
         "Sources/matriarch/Commands/DoctorCommand.swift": "whether something keeps it right",
@@ -79,7 +82,10 @@ import Testing
     /// Database time is wall time too: what Postgres says of dates must not come back as a fact.
     @Test func noQueryAsksPostgresForTheTime() throws {
         let words = #/\bnow\(\)\s*[-+<>]|clock_timestamp|current_timestamp|replay_timestamp|localtimestamp/#
-        for path in Self.product where path.contains(#/^Sources.(Postgres|Backup|Migration)/#) {
+        // This query only shows a person how long each transaction has run.
+        let forPeople = "Sources/Postgres/Probes/Doctor/HealthQuery+Work.swift"
+        for path in Self.product
+        where path.contains(#/^Sources.(Postgres|Backup|Migration)/#) && path != forPeople {
             let text = try SourceTree.read(SourceTree.root + "/" + path)
             let queries = SourceFile(path: path, text: text).textLines(with: "now()", "timestamp").filter {
                 !$0.contains("BootClock.now()")

@@ -12,15 +12,20 @@ public struct Pager: Sendable {
         public var description: String { "\(isAlarm ? "alarm" : "resolved") \(id)" }
     }
 
+    /// What the hook prints while it is broken.
+    public static let complaint = "the pager is out of order"
+
     private let path: String
+    private let machine: Machine
 
     /// Called before the nodes start.
     public init(of cluster: Cluster) throws {
         let hook = cluster.directory + "/shared/pager"
-        path = hook + ".calls"
+        (path, machine) = (hook + ".calls", cluster.machine)
         let program = """
             #!/bin/sh
             case $1 in alarm | resolved)
+                if [ -s "$0.calls.broken" ]; then cat "$0.calls.broken"; exit 1; fi
                 printf '%s|%s|%s|%s|%s\\n' "$1" "$2" "$MATRIARCH_MEMBER" "$MATRIARCH_ALARM" "$3" >> "$0.calls"
             esac
 
@@ -28,6 +33,11 @@ public struct Pager: Sendable {
         try cluster.machine.write(program, to: hook, mode: 0o755)
         try cluster.machine.write("", to: path)
         for node in cluster.nodes + cluster.spares { try node.configure(["hook_command": hook]) }
+    }
+
+    /// Makes each call about an alarm fail, or work again.
+    public func setBroken(_ isBroken: Bool) throws {
+        try machine.write(isBroken ? Self.complaint : "", to: path + ".broken")
     }
 
     public var calls: [Call] {

@@ -1,19 +1,7 @@
-internal import FoundationEssentials
 internal import Lab
 
 /// The rounds of a run with `--alarms`: one fault lasts until the hook has heard of it, or for a minute.
 struct AlarmDrill {
-    private struct Event: Decodable {
-        struct Downtime: Decodable {
-            let milliseconds: Int
-            let atLeast: Bool
-        }
-
-        let time: String
-        let cause: String?
-        let downtime: Downtime?
-    }
-
     let scene: Scene
     let history: History
     let pager: Pager
@@ -49,14 +37,43 @@ struct AlarmDrill {
             for node in nodes.dropFirst() { try scene.losePower(of: node) }
             return "all but \(nodes[0].name) lose their power"
         },
+        Fault(name: "lose-standbys") { scene in
+            for node in scene.shuffled(without: try scene.cluster.primary()) { try scene.losePower(of: node) }
+            return "all standbys lose their power, and the primary is healthy"
+        },
+        Fault(name: "freeze-all") { scene in
+            for node in scene.cluster.nodes { scene.watch.overlook(node.name, true) }
+            let halted = Stall.halt(scene.cluster.nodes.flatMap(\.processes))
+            pause(.seconds(14))
+            Stall.resume(halted)
+            return "all machines are frozen for 14 s"
+        },
     ]
+
+    /// The members that a fault has hit.
+    private func victims(of fault: String, primary: String?) -> [String] {
+        let (all, drawn) = (scene.cluster.nodes.map(\.name), scene.drawn.map(\.name))
+        return switch fault {
+        case "power-of-all", "freeze-all", "stall-network", "ring", "restart-agents", "reboot-all": all
+        case "lose-standbys", "stall-standbys": all.filter { $0 != primary }
+        case "stall-primary": all.filter { $0 == primary }
+        case "lose-quorum": Array(drawn.dropFirst())
+        case "link", "halves": Array(drawn.prefix(2))
+        // The others can't tell which side of a cut has the fault.
+        case "deaf", "mute", "lossy": all
+        default: Array(drawn.prefix(1))
+        }
+    }
 
     /// - Returns: the complaints.
     func round(strike: () throws -> Fault, repair: () throws -> Void) throws -> [String] {
         let (start, known) = (history.now, pager.calls.count)
         var calls: [Pager.Call] { Array(pager.calls.dropFirst(known)) }
+        let primary = scene.primary?.name
         let fault = try strike()
-        let (due, victim) = (AlarmJudge.due(after: fault.name), scene.drawn.first?.name)
+        let due = AlarmJudge.due(after: fault.name)
+        let victim = fault.name == "lose-standbys" ? primary : scene.drawn.first?.name
+        let judge = TruthJudge(fault: fault.name, victims: victims(of: fault.name, primary: primary))
         var verdict: String? { AlarmJudge.complaint(about: due, victim: victim, calls) }
         let end = Moment.current + .seconds(60)
         pause(max(fault.least, .seconds(5)))
@@ -82,7 +99,9 @@ struct AlarmDrill {
         }
         if due == .silence { complaints.append(verdict) }
         printLine("           the hook heard \(calls)")
-        return try (complaints.compactMap { $0 } + AlarmJudge.unpaired(calls) + downtimes(since: start)).map {
+        let hasWitness = !["power-of-all", "reboot-all"].contains(fault.name)
+        let untrue = try untruths(since: start, calls, judge, hasWitness: hasWitness)
+        return (complaints.compactMap { $0 } + AlarmJudge.unpaired(calls) + untrue).map {
             "\($0), after \(fault.name)"
         }
     }
@@ -91,26 +110,47 @@ struct AlarmDrill {
         scene.cluster.nodes.allSatisfy { $0.answer(to: words, within: .seconds(20)).refusal == nil }
     }
 
-    private func downtimes(since start: Int) throws -> [String] {
-        let decoder = JSONDecoder()
-        decoder.keyDecodingStrategy = .convertFromSnakeCase
-        let lines = try scene.cluster.primary().demand(
-            ["events", "--json", "--since", "10min"], within: Scene.limit)
-        return try lines.split(separator: "\n").filter { $0.hasPrefix("{") }.compactMap { line in
-            let event = try decoder.decode(Event.self, from: Data(line.utf8))
-            let opened = try history.moment(of: event.time)
-            guard let told = event.downtime, opened > start else { return nil }
-            let began = opened - told.milliseconds * 1000
-            let common = history.longestGap(since: began, begunBefore: opened)
-            // In a switchover clients leave and return one by one, so any time up to the median's was seen.
-            let usual =
-                event.cause == "switchover" ? history.usualGap(since: began, begunBefore: opened) : common
-            let seen = common...max(common, usual)
-            printLine(
-                "           events says \(told.atLeast ? "≥ " : "")\(told.milliseconds) ms, "
-                    + "clients saw \(AlarmJudge.text(seen))")
-            return AlarmJudge.complaint(
-                aboutDowntime: .milliseconds(told.milliseconds), isLowerBound: told.atLeast, seen: seen)
+    /// Returns the complaints about the causes and durations in the alarms and events since `start`.
+    private func untruths(since start: Int, _ calls: [Pager.Call], _ judge: TruthJudge, hasWitness: Bool)
+        throws
+        -> [String]
+    {
+        let (primary, since) = (try scene.cluster.primary(), history.clockTime(at: start))
+        let lines = try primary.demand(["events", "--json", "--since", "10min"], within: Scene.limit)
+        let events = try TruthJudge.Event.all(in: lines).filter { $0.time > since }
+        let summaries = try primary.demand(["events", "--since", "10min"], within: Scene.limit)
+            .split(separator: "\n").filter { $0.first?.isNumber == true && $0 > since }.map(String.init)
+        let texts =
+            calls.map(\.text) + events.map(\.text) + events.compactMap { $0.downtime?.reason } + summaries
+        let longest = history.longestGap(since: start)
+        let stated = Set(calls.map(\.text)).compactMap { text in
+            TruthJudge.downtime(in: text).flatMap {
+                // After a fault that stops writes twice, a text may speak of either interruption.
+                TruthJudge.complaint(
+                    about: text, stating: $0,
+                    seen: history.gap(nearest: $0.length, since: start) ?? longest...longest,
+                    hasWitness: hasWitness)
+            }
         }
+        return try judge.complaints(about: calls) + judge.complaints(aboutTexts: texts) + stated
+            + events.compactMap { try complaint(about: $0, hasWitness: hasWitness) }
+    }
+
+    private func complaint(about event: TruthJudge.Event, hasWitness: Bool) throws -> String? {
+        guard let told = event.downtime else { return nil }
+        let opened = try history.moment(of: event.time)
+        let began = opened - told.milliseconds * 1000
+        let common = history.longestGap(since: began, begunBefore: opened)
+        // In a switchover clients leave and return one by one, so any time up to the median's was seen.
+        let usual = event.cause == "switchover" ? history.usualGap(since: began, begunBefore: opened) : common
+        let (seen, length) = (common...max(common, usual), Duration.milliseconds(told.milliseconds))
+        let text = "events says \(told.atLeast ? "≥ " : "")\(told.milliseconds) ms"
+        printLine("           \(text), clients saw \(AlarmJudge.text(seen)): \(told.reason ?? event.text)")
+        let ofOpening =
+            event.kind == "open"
+            ? AlarmJudge.complaint(aboutDowntime: length, isLowerBound: told.atLeast, seen: seen) : nil
+        return ofOpening
+            ?? TruthJudge.complaint(
+                about: text, stating: (length, told.atLeast), seen: seen, hasWitness: hasWitness)
     }
 }

@@ -30,7 +30,7 @@ enum AlarmJudge {
         (["stop-postgres", "hung-disk"], .alarm(["postgres-hung"])),
         (["full-disk"], .alarm(["wal-space-low", "disk-filling"])),
         (["archive-outage", "archive-outage-and-loss"], .alarm(["archive-fails"])),
-        (["lose-quorum"], .alarm(["no-quorum"])),
+        (["lose-quorum", "lose-standbys"], .alarm(["no-quorum"])),
         (
             [
                 "switchover", "signal", "upgrade", "restart-postgres", "pause", "patch-node", "restart-all",

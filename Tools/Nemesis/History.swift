@@ -103,7 +103,18 @@ final class History: Sendable {
         longestGap(in: state.withLock { $0.acknowledgements }, moment, end)
     }
 
-    /// The median of that among the clients. In a drain one may write on while all others are held.
+    /// Among the times of more than three seconds without an acknowledged write that ended after `moment`,
+    /// the one whose length is nearest to `length`; nil if there is none.
+    func gap(nearest length: Duration, since moment: Int) -> ClosedRange<Duration>? {
+        let times = state.withLock { $0.acknowledgements }.sorted()
+        let gaps = zip(times, times.dropFirst()).filter { $1 > moment }.map { Duration.microseconds($1 - $0) }
+        return gaps.filter { $0 > .seconds(3) }.min {
+            max($0 - length, length - $0) < max($1 - length, length - $1)
+        }
+        .map { $0...$0 }
+    }
+
+    /// The median of `longestGap` among the clients. In a drain one may write on while all others are held.
     func usualGap(since moment: Int, begunBefore end: Int) -> Duration {
         let writes = clientOperations.filter { $0.outcome == .done && $0.kind != .read }
         let gaps = Dictionary(grouping: writes, by: \.client).values.map {

@@ -114,7 +114,14 @@ final class Agent {
     func feed(_ event: NodeEvent) {
         guard process.isAlive, node != nil else { return }
         let began = world.meter?.clock()
+        let wasProbing = node?.wantsWriteProbe == true
         let effects = node?.step(event, at: machine.now) ?? []
+        // Like the real probe, the first test write begins as soon as the primary has opened.
+        if !wasProbing, node?.wantsWriteProbe == true {
+            world.schedule.add(after: .milliseconds(5), for: process) { [self] in
+                probeWrites(machine.postgres.report())
+            }
+        }
         if let began, let ended = world.meter?.clock() {
             world.meter?.spent[machine.index] += ended - began
         }
@@ -127,6 +134,8 @@ final class Agent {
         world.observe(.stepped(machine))
         wakeWhenDue()
     }
+
+    func reload(_ settings: NodeSettings) { node?.reload(settings) }
 
     private func addToDigest(_ node: Node, _ event: NodeEvent, _ effects: [NodeEffect]) {
         world.digest?.addStep(of: node, event, effects, at: machine.now)
@@ -147,11 +156,15 @@ final class Agent {
         }
     }
 
+    private func probeWrites(_ report: PostgresReport) {
+        if report.state == .primary, !machine.doesStorageHang { feed(.writeProbed(report.takenAt)) }
+    }
+
     private func poll(after delay: Duration) {
         world.schedule.add(after: delay, for: process) { [self] in
             let report = machine.postgres.report()
             feed(.postgresReported(report))
-            if report.state == .primary, !machine.doesStorageHang { feed(.writeProbed(report.takenAt)) }
+            probeWrites(report)
             let isHasty = machine.postgres.isStarting
             poll(after: isHasty ? Agent.hastyPollInterval : Agent.pollInterval)
         }

@@ -22,6 +22,9 @@ final class Guardian {
     private var suspends = false
     private var lastExit: String?
     private var timerAt = WorldTime.never
+    /// See `GuardReport.ranUntil`.
+    private var ranUntil: Instant?
+    private var checkedAt = Instant.zero
 
     /// How often it looks whether a standby is still one.
     static let standbyWatch = Duration.milliseconds(200)
@@ -36,7 +39,7 @@ final class Guardian {
         epoch = nil
         deadline = .zero
         highestDisarmed = 0
-        lastExit = nil
+        (lastExit, ranUntil) = (nil, nil)
         timerAt = .never
     }
 
@@ -57,6 +60,7 @@ final class Guardian {
             isPostgresAlive: machine.postgres.isAlive, lastExit: lastExit)
         report.isKillPending = machine.postgres.isStuck && world.options.guardsTellDoom
         (report.suspensionEnd, report.isSuspended) = (suspensionEnd, isSuspended)
+        if epoch == nil || isSuspended { report.ranUntil = ranUntil }
         return report
     }
 
@@ -124,6 +128,11 @@ final class Guardian {
     }
 
     private func enforce() {
+        if epoch != nil, !isSuspended {
+            let wasFrozen = machine.now - deadline > .milliseconds(250)
+            ranUntil = machine.now < deadline ? nil : wasFrozen ? checkedAt : deadline
+        }
+        checkedAt = machine.now
         guard let epoch, machine.now >= deadline else { return }
         if machine.now >= suspensionEnd ?? deadline { return fence("its deadline passed") }
         if !isSuspended { suspend(epoch) }

@@ -350,7 +350,7 @@ def parts(seed: int) -> dict[str, list[Stage]]:
             replace(
                 package,
                 name="package on 13",
-                tests=("^PackageTests.(Installation|Administration)",),
+                tests=("^PackageTests.(Installation|Administration|SystemdIncident)",),
                 # conda-forge's 18.6 refuses the column option pg_attver of Debian's 17.12.
                 # The major upgrade on 13 is that of the stage "from 12 to 13".
                 without=("/majorUpgrade",),

@@ -166,14 +166,19 @@ public struct RepositoryAccessTest: Hashable, Codable, Sendable {
                 && archiver.library.isEmpty
         }
         guard isInForce else { throw BackupError("Postgres has not applied the new archive_command") }
+        let began = BootClock.now()
         do throws(BackupError) {
             try tool.run(
                 [PgBackRest.shortTimeoutOption, "--archive-timeout=60", "check"], within: .seconds(70))
         } catch {
             // With exit status 82 (archive timeout), pgBackRest only says that no segment arrived. The
-            // archive script's last error gives the actual cause.
+            // archive script's error gives the actual cause, if a push has failed during this check.
+            guard error.status == 82 else { throw error }
             throw BackupError(
-                (error.status == 82 ? ArchivePushScript(tool).lastError : nil) ?? error.description)
+                ArchivePushScript(tool).lastError(within: began.elapsed)
+                    ?? "no WAL segment reached the archive within 60 s, and pgBackRest reported no error. "
+                    + "Possible causes: the repository does not answer, or much WAL is waiting to be archived"
+            )
         }
     }
 

@@ -51,15 +51,19 @@ extension SettingsChange {
     ///   - keys: The names of the settings to reset, as if they had never been set.
     package init(setting words: [String], resetting keys: [String] = []) throws(SettingsRefusal) {
         self.init()
-        var seen: Set<String> = []
+        var (seen, mistakes) = (Set<String>(), [String]())
+        var changes: [(key: String, value: String?)] = []
         for word in words {
             guard let equals = word.firstIndex(of: "="), equals != word.startIndex else {
                 throw SettingsRefusal(
                     description: "'\(word)' is not KEY=VALUE, such as work_mem=64MB", exitCode: .usage)
             }
-            try change(String(word[..<equals]), to: String(word[word.index(after: equals)...]), &seen)
+            changes.append((String(word[..<equals]), String(word[word.index(after: equals)...])))
         }
-        for key in keys { try change(key, to: nil, &seen) }
+        for (key, value) in changes + keys.map({ ($0, nil) }) {
+            do { try change(key, to: value, &seen) } catch { mistakes.append(error.description) }
+        }
+        guard mistakes.isEmpty else { throw SettingsRefusal(description: mistakes.joined(separator: "\n")) }
     }
 
     private mutating func change(_ key: String, to value: String?, _ seen: inout Set<String>)

@@ -4,6 +4,11 @@ internal import Supervision
 /// A summary of one takeover, such as a failover or a switchover, in which a member began to accept writes as
 /// the primary. The summary groups all events of the cluster's history that belong to the takeover.
 public struct TakeoverSummary: Hashable, Codable, Sendable {
+    /// The kinds of event that say why a primary stopped, with the most informative first.
+    fileprivate static let failureKinds: [EventKind] = [
+        .postgresHung, .stateUnwritten, .postgresEnded, .fenced, .stopping,
+    ]
+
     /// The event that records when the new primary began to accept writes. This event contains the takeover's
     /// cause and the duration of each phase.
     public var opening: LoggedEvent
@@ -38,26 +43,26 @@ public struct TakeoverSummary: Hashable, Codable, Sendable {
         let new = opening.node
         let old = former == new ? nil : former
         let takes = old.map { "\(new) took over from \($0)" } ?? "\(new) became primary"
-        if let reason = opening.downtime?.reason { return "\(takes): \(reason)" }
+        let reason = opening.downtime?.reason
         switch opening.cause {
         case .founded where opening.phases.contains { $0.name == "promoted" }:
             return "\(new) became primary: the standby cluster was promoted"
         case .founded: return "\(new) bootstrapped the cluster and is primary"
         case .switchover: return "\(takes) in a switchover"
-        case .leaderLost: return "\(takes): \(old ?? "the primary") stopped responding"
-        case .givenUp: return "\(takes): \(failure ?? "the primary stepped down")"
-        case .postgresEnded: return "\(new) restarted Postgres: \(failure ?? "it had exited")"
-        case .returned: return "\(new) resumed as primary after an interruption"
+        case .leaderLost: return "\(takes): \(reason ?? "\(old ?? "the primary") stopped responding")"
+        case .givenUp: return "\(takes): \(reason ?? failure ?? "the primary stepped down")"
+        case .postgresEnded: return "\(new) restarted Postgres: \(reason ?? failure ?? "it had exited")"
+        case .returned:
+            return "\(new) resumed as primary" + (reason.map { ": \($0)" } ?? " after an interruption")
         case nil: return opening.text
         }
     }
 
-    /// A description of the failure that stopped the former primary, taken from the events of the former or
-    /// the new primary. It is nil if those events record no failure.
+    /// A description of the failure that stopped the former primary, taken from that member's events before
+    /// the takeover. It is nil if those events record no failure.
     private var failure: String? {
-        let kinds: [EventKind] = [.postgresHung, .stateUnwritten, .postgresEnded, .fenced, .stopping]
-        let told = events.filter { $0.node == former || $0.node == opening.node }
-        return kinds.lazy.compactMap { kind in told.last { $0.isOf(kind) }?.text }.first
+        let earlier = events.filter { $0.node == former ?? opening.node && $0.term <= opening.term }
+        return Self.failureKinds.lazy.compactMap { kind in earlier.last { $0.isOf(kind) }?.text }.first
             .map { String($0.split(separator: Problem.remedyMark).first ?? "") }
     }
 }
@@ -87,7 +92,11 @@ public enum HistoryEntry: Hashable, Sendable {
             let length = opening.phases.reduce(0) { $0 + $1.milliseconds } / 1000
             for (other, event) in events.enumerated() where owner[other] == nil && stories[other] == nil {
                 guard let there = times[other], there >= time - length - slack else { continue }
-                let isStep = event.isRoutine && !event.isOf(.open) && event.term == opening.term
+                // A failure of the new primary begins the next takeover, and is no step of this one.
+                let isNextFailure =
+                    event.node == opening.node && TakeoverSummary.failureKinds.contains(where: event.isOf)
+                let isStep =
+                    event.isRoutine && !event.isOf(.open) && event.term == opening.term && !isNextFailure
                 if other < index || isStep && there <= time + aftermath { owner[other] = index }
             }
         }
@@ -106,7 +115,7 @@ extension LoggedEvent {
     /// changes, or what happened to data, settings or sessions.
     private static let nonRoutineKinds: [EventKind] = [
         .note, .settings, .reinit, .memberLeaving, .failoverLoopOver, .scheduled, .sessionsMoved,
-        .clusterDemoted, .clusterPromoted, .memberStopped, .resolved,
+        .clusterDemoted, .clusterPromoted, .memberStopped, .resolved, .downtime,
     ]
 
     /// Whether the event is a routine step, which the history may hide inside the summary of a successful
@@ -124,7 +133,7 @@ extension LoggedEvent {
     /// Merges the event histories of several nodes into one list, ordered by time. Events that are so close
     /// together that clock skew could have swapped them are ordered by Raft term instead.
     public static func merged(_ histories: [[LoggedEvent]]) -> [LoggedEvent] {
-        var rest = histories.map { history in history.map { ($0, $0.seconds ?? 0) }[...] }
+        var rest = histories.map { history in withWholeDowntimes(history).map { ($0, $0.seconds ?? 0) }[...] }
         var merged: [LoggedEvent] = []
         while let earliest = rest.compactMap({ $0.first?.1 }).min() {
             // A node records term 0 while it does not know a cluster yet, so that term says nothing about the
@@ -138,6 +147,24 @@ extension LoggedEvent {
             merged.append(event.0)
         }
         return merged
+    }
+
+    /// Moves the record of each takeover's downtime into the event of that takeover's opening, so that every
+    /// screen shows the same figure. The opening's own figure ends before the primary's first commit.
+    ///
+    /// - Parameter history: The events of one node, oldest first.
+    private static func withWholeDowntimes(_ history: [LoggedEvent]) -> [LoggedEvent] {
+        var events: [LoggedEvent] = []
+        for event in history {
+            if event.isOf(.downtime), event.cause != nil,
+                let opening = events.lastIndex(where: { $0.isOf(.open) && $0.term == event.term })
+            {
+                events[opening].downtime = event.downtime
+            } else {
+                events.append(event)
+            }
+        }
+        return events
     }
 
     /// The largest difference that is expected between the synchronized clocks of two nodes, in seconds.

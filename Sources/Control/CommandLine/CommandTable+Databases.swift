@@ -41,8 +41,11 @@ extension CommandTable {
 
                 The members test the changes first, as for `config set`, and either all changes are applied or
                 none. With --json, the field "changed" tells whether any setting changed.
+
+                If the file resets a setting or weakens durability, the command asks for confirmation at a
+                terminal. In a script, it prints a warning and continues.
                 """,
-            operand: CommandOperand(.file), flags: [dryRun], place: .agent),
+            operand: CommandOperand(.file), flags: [dryRun, unasked], place: .agent),
         CommandDefinition(
             id: .configExport, summary: "Print the cluster-wide settings as a file for `config apply`.",
             details: """

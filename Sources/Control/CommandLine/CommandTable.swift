@@ -150,7 +150,12 @@ public enum CommandTable {
             details: """
                 An alarm is a problem that needs an operator. The command exits with 1 if there is an alarm.
                 To see warnings as well, run `matriarch status`.
+
+                With --test, each member that has a hook calls it with the arguments `alarm test TEXT`,
+                exactly as for a real alarm. The command then exits with 1 if a call fails, if a member can't
+                be asked, or if no member has a hook. Only root and the agent's user may use --test.
                 """,
+            flags: [CommandFlag(.test, help: "call the hook of each member with a test alarm")],
             isReadOnly: true, place: .agent, exits: queryExits),
         CommandDefinition(
             id: .checks, aliases: ["checks list"],

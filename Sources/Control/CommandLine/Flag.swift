@@ -4,8 +4,8 @@ public enum Flag: String, CaseIterable, Sendable, CustomStringConvertible {
     case abort, address, all, app, at, check, command, config, database, directory, dynamic, effective, file
     case follow, `for`, force, format, from, help, host, ident, json, keep, key, keys, latest, major, maps
     case matter, name, node, now, off, option, output, owner, password, port, readonly, region, repository
-    case role, rolling, round, secret, settings, since, source, stop, superuser, tls, to, type, user, watch
-    case wide, without, yes
+    case role, rolling, round, secret, settings, since, source, stop, superuser, test, tls, to, type, user
+    case watch, wide, without, yes
     case archiveTimeout = "archive-timeout"
     case binDirectory = "bin-directory"
     case diffEvery = "diff-every"

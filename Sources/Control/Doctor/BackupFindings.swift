@@ -29,10 +29,21 @@ extension StatusReport {
             + "; " + queue
     }
 
-    /// The findings about backups for `matriarch doctor`. A cluster without a backup repository gets no
-    /// finding, because it may be backed up by other means.
+    /// The findings about backups for `matriarch doctor`. A cluster without a backup repository gets only a
+    /// note, because it may be backed up by other means. A standby cluster gets none, because its source
+    /// cluster takes the backups.
     var backupFindings: [DiagnosticFinding] {
-        guard let backupSummary else { return [] }
+        guard let backupSummary else {
+            guard source == nil, !members.isEmpty else { return [] }
+            let text =
+                archive == nil
+                ? "Matriarch takes no backups of this cluster, and archives no WAL. Standbys do not replace "
+                    + "a backup, because they also replicate a mistake such as DROP TABLE"
+                : "WAL is archived by your own command, but Matriarch takes no base backups of this cluster"
+            let remedy =
+                "unless you take backups in another way: matriarch backup configure --repository PLACE"
+            return [DiagnosticFinding(.note, "backup", text, remedy: remedy)]
+        }
         guard repositories.contains(where: { $0.backup.record?.newest == nil }) else {
             return [DiagnosticFinding(.ok, "backup", "backups \(backupSummary)")]
         }

@@ -24,9 +24,11 @@ extension StatusReport {
             ["clock", "disk", "certificate"].contains($0.subject)
         }
         let absent = members.filter { !$0.reachable }.map(\.name)
+        let slots = listed.filter { $0.isOf(.slotLost) || $0.isOf(.slotAtRisk) }.compactMap(\.part)
         return status.findings
             + examined.filter { finding in
                 !absent.contains(finding.node)
+                    && !slots.contains { finding.text.hasPrefix("replication slot \($0) ") }
                     && !known.contains { $0.node == finding.node && $0.subject == finding.subject }
             }
     }

@@ -6,7 +6,7 @@ public import Supervision
 /// test runs before anything is changed, and uses this node's own Postgres binaries and configuration files.
 public struct SettingsTestResult: Hashable, Codable, Sendable {
     /// The reason why the settings must be refused, in Postgres's own words if Postgres reported the error.
-    /// It is nil if the test found no error.
+    /// Several mistakes are given on one line each. It is nil if the test found no error.
     public var refusal: String?
     /// The names of the changed settings that take effect only after a restart.
     public var needRestart: [String] = []
@@ -51,19 +51,35 @@ extension PostgresInstance {
         within time: Duration
     ) -> SettingsTestResult {
         var trial = SettingsTestResult()
-        trial.refusal = refusal(to: settings, isQuorum: isQuorum)
-        if trial.refusal == nil { trial.refusal = tls.refusal(to: settings, reset: reset, at: self) }
         let (server, deadline) = (TrialServer(self, within: time), Deadline.after(time))
-        let change = StartupDryRun.ProposedSettingsChange(set: settings, reset: reset, tls: tls.wanted)
+        // Each test gets only the settings that have passed the earlier tests, so that one run finds all
+        // mistakes.
+        var mistakes = settings.compactMap { setting in refusal(to: setting).map { (setting.name, $0) } }
+        func valid() -> [PostgresSetting] {
+            settings.filter { own in !mistakes.contains { $0.0 == own.name } }
+        }
+        mistakes += invalidValues(among: valid(), until: deadline)
+        var refusals = mistakes.map { name, why in
+            name.isEmpty || why.contains("\"\(name)\"") ? why : "\(name): \(why)"
+        }
+        if isQuorum {
+            do { try checkWaitingCommits() } catch { refusals.append(error.description) }
+        }
+        var change = StartupDryRun.ProposedSettingsChange(set: valid(), reset: reset, tls: tls.wanted)
+        if let why = tls.refusal(to: valid(), reset: reset, at: self) {
+            refusals.append(why)
+            change = .init(set: valid().filter { !$0.name.hasPrefix("ssl") }, reset: [])
+        }
         // The trial start is skipped while the member is being cloned, because there is then no data
         // directory to test the settings with.
-        if trial.refusal == nil, change != StartupDryRun.ProposedSettingsChange(),
-            StartupDryRun.isPossible(at: self)
+        if change != StartupDryRun.ProposedSettingsChange(), StartupDryRun.isPossible(at: self),
+            !mistakes.contains(where: \.0.isEmpty)
         {
-            do { trial.refusal = try refusal(to: change, by: server) } catch {
+            do { refusals += try refusal(to: change, by: server).map { [$0] } ?? [] } catch {
                 trial.obstacle = "\(error)"
             }
         }
+        if !refusals.isEmpty { trial.refusal = refusals.joined(separator: "\n") }
         if trial.refusal == nil {
             addRunningServerDetails(settings.map(\.name) + reset, &trial, until: deadline)
         }
@@ -136,14 +152,31 @@ extension PostgresInstance {
         return nil
     }
 
-    private func refusal(to settings: [PostgresSetting], isQuorum: Bool) -> String? {
-        for setting in settings {
-            if let why = refusal(to: setting) { return "\(setting.name): \(why)" }
+    /// Returns each setting whose name or value Postgres rejects, with Postgres' error. The name is empty for
+    /// an error that can't be traced to one setting.
+    ///
+    /// Postgres stops at the first error, so a list with an error is halved until the settings are found.
+    private func invalidValues(among settings: [PostgresSetting], until deadline: Deadline) -> [(
+        String, String
+    )] {
+        func search(_ part: [PostgresSetting], _ error: String) -> [(String, String)] {
+            if part.count == 1 { return [(part[0].name, error)] }
+            if deadline.isPast { return [("", error)] }
+            let found = [part.prefix(part.count / 2), part.dropFirst(part.count / 2)].map(Array.init).flatMap
+            {
+                half in
+                parsingError(in: half).map { search(half, $0) } ?? []
+            }
+            return found.isEmpty ? [("", error)] : found
         }
-        if isQuorum {
-            do { try checkWaitingCommits() } catch { return error.description }
-        }
-        guard !settings.isEmpty, Files.exists(data("postgresql.conf")) else { return nil }
+        guard !settings.isEmpty, Files.exists(data("postgresql.conf")), let error = parsingError(in: settings)
+        else { return [] }
+        // An error that Postgres reports even without the new settings comes from the member's own files.
+        return parsingError(in: []) == error ? [("", error)] : search(settings, error)
+    }
+
+    /// Returns the error with which Postgres rejects `settings` when it reads its configuration, or nil.
+    private func parsingError(in settings: [PostgresSetting]) -> String? {
         // Secret values are replaced by empty strings, because every user of the machine can see command-line
         // arguments. `postgres -C` would not validate such a value anyway: the value is free text, or belongs
         // to an extension that is not loaded.

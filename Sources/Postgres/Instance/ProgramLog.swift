@@ -1,3 +1,4 @@
+internal import Config
 internal import Platform
 
 /// Reports the failure of a Postgres program, such as initdb, to the operator. The error message gets a short

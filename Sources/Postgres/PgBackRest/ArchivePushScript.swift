@@ -96,17 +96,22 @@ package struct ArchivePushScript {
             said=$(run $mode archive-push "$file" 2>&1)
             status=$?
             test -z "$said" || printf '%s\\n' "$said" >&2
-            test $status = 0 || printf '%s\\n' "$said" >\(logFile.shellQuoted)
+            log=\(logFile.shellQuoted)
+            if test $status != 0; then printf '%s\\n' "$said" >"$log"; elif test -s "$log"; then : >"$log"; fi
             exit $status
 
             """
         try Files.replaceIfDifferent(path, text)
     }
 
-    /// pgBackRest's error message from the last failed push, with advice for known causes; nil if no error
-    /// has been saved.
-    package var lastError: String? {
-        guard let said = try? Files.readText(logFile), !said.allSatisfy(\.isWhitespace) else { return nil }
+    /// Returns pgBackRest's error message from the latest push, with advice for known causes. Returns nil if
+    /// that push succeeded, or if it ended more than `age` ago. An older error may belong to another
+    /// incident, because a push that hangs leaves no error.
+    package func lastError(within age: Duration) -> String? {
+        guard let stamp = Files.stamp(logFile),
+            WallClock.now().seconds - Int64(stamp.seconds) <= age.wholeSeconds + 1,
+            let said = try? Files.readText(logFile), !said.allSatisfy(\.isWhitespace)
+        else { return nil }
         var advice = ""
         if said.contains("different checksum") {
             advice =

@@ -52,7 +52,8 @@ public struct CurrentRestorePoint: Hashable, Codable, Sendable {
                 try row("select failed_count >= $1::bigint + 3 from pg_stat_archiver", [now[1]]) == ["t"]
             if fails || deadline.isPast {
                 let isOurs = try row("show archive_command") == [instance.pushScript.archiveCommand]
-                let cause = (isOurs ? instance.pushScript.lastError : nil).map { ": " + $0 } ?? ""
+                let error = isOurs ? instance.pushScript.lastError(within: start.elapsed + .seconds(5)) : nil
+                let cause = error.map { ": " + $0 } ?? ""
                 let why = fails ? "archive_command fails" + cause : "the archiver is behind"
                 failure = "the primary has not archived segment \(segment): \(why)"
                 return

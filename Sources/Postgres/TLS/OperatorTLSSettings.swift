@@ -31,20 +31,27 @@ package struct OperatorTLSSettings {
     package init(_ instance: PostgresInstance, shared: [String: String]? = nil) {
         self.instance = instance
         var values = SettingLine.operatorValues(in: instance.data("postgresql.conf"))
-        // Debian's package configures a self-signed "snakeoil" certificate, which no client can verify. That
-        // placeholder does not count as the operator's certificate.
-        if values["ssl_cert_file"]?.contains("ssl-cert-snakeoil") == true {
-            (values["ssl_cert_file"], values["ssl_key_file"], isPlaceholder) = (nil, nil, true)
-        } else {
-            isPlaceholder = false
-        }
+        let hadPlaceholder = Self.removePlaceholder(from: &values)
         automatic = SettingLine.operatorValues(in: instance.data("postgresql.auto.conf"))
         var altered = automatic
         for name in Self.replaceable where automatic[name]?.contains("/\(TLSFiles.directoryName)/") == true {
             altered[name] = automatic["matriarch.\(name)"]
         }
         self.altered = altered
-        self.values = values.merging(shared ?? Self.shared(at: instance)) { $1 }.merging(altered) { $1 }
+        values = values.merging(shared ?? Self.shared(at: instance)) { $1 }.merging(altered) { $1 }
+        isPlaceholder = Self.removePlaceholder(from: &values) || hadPlaceholder
+        self.values = values
+    }
+
+    /// Whether `path` names the self-signed "snakeoil" certificate that Debian's package configures. No
+    /// client can verify that placeholder, so it never counts as the operator's certificate.
+    static func isPlaceholder(_ path: String?) -> Bool { path?.contains("ssl-cert-snakeoil") == true }
+
+    /// Removes the settings for Debian's placeholder certificate, and returns whether there were any.
+    private static func removePlaceholder(from values: inout [String: String]) -> Bool {
+        guard isPlaceholder(values["ssl_cert_file"]) else { return false }
+        (values["ssl_cert_file"], values["ssl_key_file"]) = (nil, nil)
+        return true
     }
 
     static func shared(at instance: PostgresInstance) -> [String: String] {

@@ -30,12 +30,18 @@ public struct TLSChangeCheck: Hashable, Codable, Sendable {
         if isOn, let value = given["ssl"], !OperatorTLSSettings.isTrue(value) {
             return "ssl can't be turned off while tls is on. To turn TLS off: `matriarch config set tls=off`"
         }
+        let isPlaceholder = OperatorTLSSettings.isPlaceholder(given["ssl_cert_file"])
+        if isOn, isPlaceholder {
+            return
+                "ssl_cert_file: this is Debian's self-signed placeholder, which no client can verify. Leave "
+                + "out ssl_cert_file and ssl_key_file, and Postgres keeps its current certificate"
+        }
         let kept = OperatorTLSSettings.shared(at: instance).filter { !reset.contains($0.key) }
         let own = OperatorTLSSettings(instance, shared: kept.merging(given) { $1 })
         do {
             let namesPair = given["ssl_cert_file"] != nil || given["ssl_key_file"] != nil
             let halvesPair = touched.contains("ssl_key_file") && own.namesCertificate
-            if namesPair || halvesPair { _ = try own.pair(isNew: true) }
+            if namesPair || halvesPair, !isPlaceholder { _ = try own.pair(isNew: true) }
             if given["ssl_ca_file"] != nil || given["ssl_crl_file"] != nil { _ = try own.authorities() }
             if given["ssl_dh_params_file"] != nil { try own.checkParametersFile() }
         } catch { return error.description }

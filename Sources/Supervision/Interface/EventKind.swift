@@ -24,6 +24,7 @@ public enum EventKind: String, CaseIterable, Sendable {
     case diskSpaceAgain = "disk-space-again"
     case diskWritable = "disk-writable"
     case document = "document"
+    case downtime = "downtime"
     case durability = "durability"
     case elected = "elected"
     case failed = "failed"

@@ -22,13 +22,13 @@ public struct EventRecord: Hashable, Codable, Sendable {
     public var rule: String?
     /// The phases of a failover, each with its duration. It is empty for events that have no phases.
     public var phases: [Phase]
-    /// The reason why the member became the primary. It is set only on the event that a primary has begun to
-    /// accept writes.
+    /// The reason why the member became the primary. It is set on the event that a primary has begun to
+    /// accept writes, and on the event `downtime` that follows with that primary's first commit.
     public var cause: TakeoverCause?
     /// The previous primary. It is set only on the event that a primary has begun to accept writes.
     public var former: MemberID?
-    /// The write downtime that has just ended. It is set only on the event that a primary has begun to accept
-    /// writes.
+    /// The write downtime that has just ended. It is set on the event `downtime`. The event that a primary
+    /// has begun to accept writes has the downtime up to that moment.
     public var outage: Outage?
     /// The alarm to which the event belongs, if any. An event of level `alarm` raises that alarm, and an
     /// event of a lower level clears it.

@@ -29,6 +29,10 @@ public struct GuardReport: Hashable, Codable, Sendable {
     /// Whether the guard has suspended all Postgres processes with SIGSTOP. `epoch` then stays set, but its
     /// deadline cannot be renewed.
     public var isSuspended = false
+    /// The time until which Postgres was able to run under the lease that has expired: the deadline, or the
+    /// start of a freeze of the whole machine. It is nil if no lease has expired, and is used only to report
+    /// the downtime.
+    public var ranUntil: Instant?
 
     public init(
         epoch: Term?, deadline: Instant, highestDisarmed: Term, isPostgresAlive: Bool,

@@ -55,6 +55,8 @@ public struct NodeSettings: Hashable, Sendable {
     public var leastLease: Duration?
     /// The faults that the readiness check `settings` has found in the agent's configuration.
     public var faults: [ReadinessFault] = []
+    /// The first error with which the agent would fail at its next start. It is nil if none is known.
+    public var startFailure: String?
     /// The reason why the readiness check `settings` could not be performed. It is nil if the check ran.
     public var unproven: String?
     /// The value of the setting `hook_command`. It is nil if no hook is configured.

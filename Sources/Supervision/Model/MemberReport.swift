@@ -39,6 +39,10 @@ public struct MemberReport: Hashable, Codable, Sendable {
     /// How many milliseconds ago the member last knew that the cluster accepted writes. It is nil while a
     /// primary accepts writes.
     var unwrittenMilliseconds: Int64?
+    /// Set while no primary accepts writes, if the last writes were those of this member's own primary.
+    var lastWrite: LastWriteAccount?
+    /// Why the agent would fail at its next start. It is set only while the agent is stopping.
+    var startFailure: String?
     /// Whether the member can reach each external service that all members use, such as the backup
     /// repository. The key is the name of the readiness check.
     var sharedServices: [String: Bool]?

@@ -88,6 +88,9 @@ public struct PrimaryAnnouncement: Hashable, Codable, Sendable {
     /// For how many milliseconds no commit has completed on a primary that accepts clients. It is nil while
     /// commits complete.
     var stalledMilliseconds: Int64?
+    /// The latest interruption of writes, for a minute after its end. It is nil at other times, and from an
+    /// agent before release 0.6.
+    var outage: RecordedOutage?
     /// The timeline of the primary's last checkpoint. A member can be rewound only after the primary has
     /// written a checkpoint on its own timeline.
     public var checkpointTimeline: Timeline?

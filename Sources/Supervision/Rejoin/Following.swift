@@ -55,10 +55,13 @@ extension Rule {
                     "waiting for the primary to report its current WAL position, because its last "
                         + "report is older than this member's newly cloned or rewound data")
             }
+            // After a restart of the primary, its last report is briefly older than the standby's WAL.
+            guard node.decision.rule == "ahead-of-primary", node.now - node.ruleSince > .seconds(30) else {
+                return .wait("waiting for the primary to report its current WAL position")
+            }
             return .wait(
-                "this member has more WAL on the current timeline than the primary last reported. "
-                    + "If this persists, check whether the primary was restored to an older state"
-            )
+                "this member has had more WAL on the current timeline than the primary for over 30 s. "
+                    + "A possible cause is that the primary was restored to an older state")
         })
 
     static let logIsGone = Rule(

@@ -1,3 +1,4 @@
+import Config
 import Consensus
 
 /// A Postgres setting that applies to all members, with its name and value as the operator entered them.
@@ -76,8 +77,11 @@ extension Node {
             return CommandAnswer(
                 verdict: .accepted, lines: ["nothing was changed: the settings already have these values"])
         }
-        if !lines.isEmpty {
-            record(.settings, .notice, "\(lines.joined(separator: ", ")) at an operator's request")
+        // A change of many settings is spread over several events, so that no event grows too large.
+        let changes = next.history(since: document)
+        for start in stride(from: 0, to: changes.count, by: 10) {
+            let part = changes.dropFirst(start).prefix(10).joined(separator: ", ")
+            record(.settings, .notice, "\(part) at an operator's request")
         }
         stepRaft(.propose(next))
         return CommandAnswer(verdict: .accepted, lines: lines)
@@ -216,24 +220,42 @@ extension ClusterDocument {
 }
 
 extension ClusterDocument {
-    /// Returns one line of text for each setting whose value differs from that in `old`. The values of
-    /// Postgres settings are omitted, because they may be secrets and the lines appear in events, which
-    /// everybody can read.
+    /// Returns one line of command output for each setting whose value differs from that in `old`.
     fileprivate func differences(from old: ClusterDocument) -> [String] {
-        var lines: [String] = []
-        for setting in SharedSetting.allCases {
-            let (before, now) = (setting.definition.text(old), setting.definition.text(self))
-            if before != now { lines.append("\(setting.key): \(before) → \(now)") }
-        }
-        for name in Set((old.postgresSettings + postgresSettings).map(\.name)).sorted() {
-            let value = postgresValue(of: name)
-            guard value != old.postgresValue(of: name) else { continue }
-            lines.append(
-                value == nil
+        sharedDifferences(from: old)
+            + changedParameters(since: old).map { name in
+                postgresValue(of: name) == nil
                     ? "\(name): no longer set for the whole cluster, so each member uses its own value"
-                    : CommandOutputLine.set(name).text)
+                    : CommandOutputLine.set(name).text
+            }
+    }
+
+    /// Returns the former and the new value of each setting that differs from that in `old`, so that the
+    /// operator can undo the change. Values that may be secrets are hidden, because everybody can read
+    /// events.
+    fileprivate func history(since old: ClusterDocument) -> [String] {
+        sharedDifferences(from: old)
+            + changedParameters(since: old).map { name in
+                let values = [old, self].map { document in
+                    document.postgresValue(of: name).map {
+                        SecretSettings.contains(name) ? SecretSettings.placeholder : "'\($0)'"
+                    } ?? "not set"
+                }
+                return "\(name): \(values[0]) → \(values[1])"
+            }
+    }
+
+    private func sharedDifferences(from old: ClusterDocument) -> [String] {
+        SharedSetting.allCases.compactMap { setting in
+            let (before, now) = (setting.definition.text(old), setting.definition.text(self))
+            return before == now ? nil : "\(setting.key): \(before) → \(now)"
         }
-        return lines
+    }
+
+    private func changedParameters(since old: ClusterDocument) -> [String] {
+        Set((old.postgresSettings + postgresSettings).map(\.name)).sorted().filter {
+            postgresValue(of: $0) != old.postgresValue(of: $0)
+        }
     }
 
     private func postgresValue(of name: String) -> String? {

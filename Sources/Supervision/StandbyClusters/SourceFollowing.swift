@@ -229,8 +229,8 @@ extension Node {
             guard server.isPrimary, let own = leadership?.source.last?.view.own, own.timeline == timeline,
                 own.lsn > server.position.lsn
             else { return nil }
-            return "its WAL ends at \(server.position.lsn), before the end of this cluster's WAL, so "
-                + "the source cluster was restored to an older state"
+            return "its WAL ends at \(server.position.lsn), before the end of this cluster's WAL. A "
+                + "possible cause is that the source cluster was restored to an older state"
         }
         // The source's new timeline may lack WAL that this cluster has, and the commits in that WAL may be
         // needed. If more than `maximum_lag_on_failover` would be lost, the operator must decide.

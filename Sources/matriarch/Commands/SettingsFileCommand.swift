@@ -22,6 +22,8 @@ struct SettingsFileCommand: Subcommand {
     }
 
     let conversation: AgentClient
+    /// Whether a person can answer a question. Otherwise the command runs in a script, and only warns.
+    var isInteractive = StandardInput.isTerminal && StandardOutput.isStandardErrorTerminal
 
     private var present: AgentClient.Reply<[String: String]> {
         conversation.ask(.configExport, as: [String: String].self)
@@ -33,34 +35,59 @@ struct SettingsFileCommand: Subcommand {
     }
 
     private func apply() -> ExitCode {
+        let path = invocation[.file].flatMap { $0 == "-" ? nil : $0 } ?? "/dev/stdin"
         let wanted: SettingsFile
-        do {
-            let path = invocation[.file].flatMap { $0 == "-" ? nil : $0 } ?? "/dev/stdin"
-            wanted = try SettingsFile(try Files.readAll(path, limit: SettingsFile.mostBytes), path: path)
-        } catch { return fail(.refused, "\(error)") }
-        return present.then { submit(wanted.differences(from: SettingsFile(values: $0))) }
-    }
-
-    /// Sends `differences` to the agent in the format of `config set` and `config reset`: a `KEY=VALUE` line
-    /// for each setting to set, and a line with only the key for each setting to reset.
-    private func submit(_ differences: [SettingsFile.SettingDifference]) -> ExitCode {
-        if differences.isEmpty {
+        do { wanted = SettingsFile(try Files.readAll(path, limit: SettingsFile.mostBytes)) } catch {
+            return fail(.refused, "\(error)")
+        }
+        let reply = present
+        guard let values = reply.value else {
+            return wanted.mistakes.isEmpty
+                ? reply.failed() : fail(.refused, wanted.report(with: [], path: path))
+        }
+        let differences = wanted.differences(from: SettingsFile(values: values))
+        if differences.isEmpty, wanted.mistakes.isEmpty {
             return show([], restart: [], remarks: ["The cluster has these settings already"])
         }
+        // The members test the valid lines even if other lines are invalid, so that one run finds all
+        // mistakes.
+        let listed = differences.filter { wanted.mistakes.isEmpty || wanted.values[$0.key] != nil }
+        let trial = client(for: listed)
+        let arguments = trial.agentArguments.merging([.dryRun: "true"]) { $1 }
+        let tried = trial.ask(nil, arguments, as: CommandAnswer.self)
+        let refusals =
+            tried.code == .refused ? tried.failure?.split(separator: "\n").map(String.init) ?? [] : []
+        guard wanted.mistakes.isEmpty, refusals.isEmpty else {
+            return fail(.refused, wanted.report(with: refusals, path: path))
+        }
+        let warnings = wanted.warnings(about: differences)
+        guard invocation.has(.dryRun) else { return submit(differences, warnings) }
+        return tried.then { answer in
+            for warning in warnings { CommandOutputRecorder.printToStderr("warning: \(warning)\n") }
+            return show(
+                differences, restart: answer.needsRestart,
+                remarks: answer.lines + ["This was a dry run: nothing was changed"])
+        }
+    }
+
+    /// Returns a client that sends `differences` in the format of `config set` and `config reset`: a
+    /// `KEY=VALUE` line for each setting to set, and a line with only the key for each setting to reset.
+    private func client(for differences: [SettingsFile.SettingDifference]) -> AgentClient {
         var request = invocation
         request.arguments[.file] = differences.map { $0.key + ($0.to.map { "=" + $0 } ?? "") }
             .joined(separator: "\n")
-        let change = AgentClient(socketPath: conversation.socketPath, invocation: request)
-        guard invocation.has(.dryRun) else {
-            return ConfigCommand(conversation: change).change {
-                show(differences, restart: $0.needsRestart, remarks: $0.lines)
-            }
+        return AgentClient(socketPath: conversation.socketPath, invocation: request)
+    }
+
+    private func submit(_ differences: [SettingsFile.SettingDifference], _ warnings: [String]) -> ExitCode {
+        let asks = isInteractive && !warnings.isEmpty && !invocation.has(.yes)
+        for line in (asks ? differences.map(\.text) : []) + warnings.map({ "warning: \($0)" }) {
+            CommandOutputRecorder.printToStderr(line + "\n")
         }
-        let (code, tried) = change.askForChange(change.agentArguments)
-        guard let tried else { return code }
-        return show(
-            differences, restart: tried.answer.needsRestart,
-            remarks: tried.answer.lines + ["This was a dry run: nothing was changed"])
+        if asks, !AgentClient.confirm() { return .refused }
+        return ConfigCommand(conversation: client(for: differences)).change {
+            show(differences, restart: $0.needsRestart, remarks: $0.lines)
+        }
     }
 
     @discardableResult

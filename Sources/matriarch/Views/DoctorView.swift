@@ -13,7 +13,8 @@ struct DoctorView {
         }
         var lines = ordered.flatMap(describe)
         if !lines.isEmpty { lines.append("") }
-        let well = findings.filter { $0.severity == .ok }
+        // A subject is not listed as OK if another check or another member has found something about it.
+        let well = findings.filter { finding in !wrong.contains { $0.subject == finding.subject } }
         let subjects = well.map(\.subject).reduce(into: [String]()) { if !$0.contains($1) { $0.append($1) } }
         if !subjects.isEmpty { lines += screen.wrap(subjects.joined(separator: ", "), behind: "OK: ") }
         lines.append(screen.paint(verdict, problemCount == 0 ? .good : .bad))

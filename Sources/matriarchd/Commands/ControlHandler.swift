@@ -50,12 +50,17 @@ final class ControlHandler: ControlServerDelegate {
     ) {
         let call = ControlCall(
             command: entry.id, arguments: arguments, asker: by, request: node.request, id: id, server: server)
-        let schedule = ScheduleRequest(call: call, node: node)
         if node.document?.refusesWrites == true, Self.needingPrimary.contains(entry.id) {
             return call.fail(
                 .refused, "this command is refused, because it needs a primary: \(StandbySource.refusal)")
         }
-        switch entry.id {
+        dispatch(call)
+    }
+
+    private func dispatch(_ call: ControlCall) {
+        let (arguments, schedule) = (call.arguments, ScheduleRequest(call: call, node: node))
+        switch call.command {
+        case .alarms where arguments[.test] != nil: helpers.hookTest.handle(call)
         case .status, .alarms: call.reply(StatusReportJSON(node.status()))
         case .checks: helpers.checks.handle(call)
         case .explain: explain(call)
@@ -70,7 +75,7 @@ final class ControlHandler: ControlServerDelegate {
         case .memberPreview: preview(call, of: arguments[.command])
         case .memberRemove where arguments[.dryRun] != nil,
             .memberDemoteVoter where arguments[.dryRun] != nil:
-            preview(call, of: entry.name)
+            preview(call, of: call.command.rawValue)
         case .memberRemove: call.submit(.removeMember(member(in: arguments)))
         case .memberPromoteVoter: call.submit(.promoteVoter(member(in: arguments)))
         case .memberDemoteVoter: call.submit(.demoteVoter(member(in: arguments)))
@@ -80,7 +85,7 @@ final class ControlHandler: ControlServerDelegate {
         case .restart: restart(call, member(in: arguments))
         case .pause: pause(call)
         case .resume: call.submit(.resume)
-        case .configShow: helpers.settings.lines(for: by) { call.reply($0) }
+        case .configShow: helpers.settings.lines(for: call.asker) { call.reply($0) }
         case .configExport: helpers.settings.export(call)
         case .configSet, .configReset, .configApply: configure(call)
         case .accessSet, .accessShow, .accessCheck, .accessReset: helpers.access.handle(call)
@@ -102,7 +107,9 @@ final class ControlHandler: ControlServerDelegate {
         case .release: release(call)
         case .url, .connect, .adopt, .secretCreate, .userList, .userCreate, .userDrop, .databaseList,
             .databaseCreate, .databaseDrop, .attach, .detach, .importPatroni, .importRepmgr:
-            call.fail(.usage, "the agent does not handle the command '\(entry.name)': run it with matriarch")
+            call.fail(
+                .usage,
+                "the agent does not handle the command '\(call.command.rawValue)': run it with matriarch")
         }
     }
 
@@ -314,7 +321,7 @@ final class ControlHandler: ControlServerDelegate {
             reason: "command")
         switching.insert(call.id)
         let primary = node.openPrimary
-        helpers.inquiries.unlogged { [self] warnings in
+        helpers.inquiries.switchoverWarnings { [self] warnings in
             let wish = SwitchoverRetrier.SwitchoverRequest(command) { [self] answer in
                 switching.remove(call.id)
                 var answer = answer

@@ -14,7 +14,14 @@ struct EventFollower {
 
     /// Returns whether the event matches the filter and has not been sent yet, and records it as sent.
     mutating func isNews(_ event: LoggedEvent) -> Bool {
-        event.time >= since && (node == nil || event.node == node) && seen.insert(event).inserted
+        event.time >= since && (node == nil || event.node == node) && seen.insert(Self.key(event)).inserted
+    }
+
+    /// Returns the event without its downtime, which is completed after the event was first recorded.
+    private static func key(_ event: LoggedEvent) -> LoggedEvent {
+        var event = event
+        event.downtime = nil
+        return event
     }
 
     /// Returns the events that must be sent to the client, and records them as sent.
@@ -23,7 +30,7 @@ struct EventFollower {
     mutating func news(in gathered: [LoggedEvent]) -> [LoggedEvent] {
         let news = gathered.filter { isNews($0) }
         if seen.count > Self.seenLimit {
-            let (told, heard) = (Set(gathered), Set(gathered.map(\.node)))
+            let (told, heard) = (Set(gathered.map(Self.key)), Set(gathered.map(\.node)))
             seen = seen.filter { told.contains($0) || !heard.contains($0.node) }
         }
         return news

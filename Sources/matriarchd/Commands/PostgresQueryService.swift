@@ -18,8 +18,8 @@ final class PostgresQueryService: PeerService {
         peers.serve(PeerRequests.settings) { [unowned self] _, reply in
             query({ try $0.memberSettings(within: Self.budget) }, reply)
         }
-        peers.serve(PeerRequests.unlogged) { [unowned self] _, reply in
-            query({ $0.unloggedWarnings(within: Self.budget) }, reply)
+        peers.serve(PeerRequests.switchoverWarnings) { [unowned self] _, reply in
+            query({ $0.switchoverWarnings(within: Self.budget) }, reply)
         }
     }
 
@@ -36,15 +36,15 @@ final class PostgresQueryService: PeerService {
         }
     }
 
-    /// Asks the primary which unlogged relations a switchover would empty, and passes the resulting warnings
-    /// to `done`.
-    func unlogged(_ done: @escaping ([String]) -> Void) {
+    /// Asks the primary which work a switchover would cut and which unlogged relations it would empty, and
+    /// passes the resulting warnings to `done`.
+    func switchoverWarnings(_ done: @escaping ([String]) -> Void) {
         guard let primary = node.openPrimary else { return done([]) }
         let unknown = [
-            "a switchover empties all unlogged tables. \(primary) did not answer in time, so it is "
-                + "not known whether you have any"
+            "a switchover cuts long-running transactions, and empties all unlogged tables. \(primary) "
+                + "did not answer in time, so it is not known whether you have any"
         ]
-        peers.ask(primary, PeerRequests.unlogged, "", within: Self.budget * 2) {
+        peers.ask(primary, PeerRequests.switchoverWarnings, "", within: Self.budget * 2) {
             done($0.flatMap(\.self) ?? unknown)
         }
     }

@@ -31,6 +31,10 @@ final class SettingsHandler: PeerService {
     /// How long each member may take to test a change, including the time that its Postgres needs.
     static let timeout = Duration.seconds(8)
 
+    private static let certificateWarning =
+        "with this ssl_cert_file, clients that verify the server can connect only if they trust the new "
+        + "certificate's authority"
+
     private let inquiries: PostgresQueryService
 
     init(node: any NodeView, loop: EventLoop, peers: PeerRequestDispatcher, inquiries: PostgresQueryService) {
@@ -132,16 +136,26 @@ final class SettingsHandler: PeerService {
     /// Asks all members to test the change, and then submits it to the Raft leader. A dry run only tests the
     /// change.
     func change(_ change: SettingsChange, isDryRun: Bool = false, _ done: @escaping (CommandAnswer) -> Void) {
-        if let reason = SettingsHandler.overruling(of: change, in: node.document?.durability.mode) {
-            return done(CommandAnswer(verdict: .refused, reason: reason))
+        var mistakes =
+            SettingsHandler.overruling(of: change, in: node.document?.durability.mode).map { [$0] } ?? []
+        if node.document?.backup != nil { mistakes += SettingsHandler.backupRefusals(to: change) }
+        mistakes += SharedSetting.allCases.filter { $0.definition.isChanged(change) }.compactMap {
+            node.status().refusal(of: $0.key, before: $0.definition.since)
         }
-        if node.document?.backup != nil, let reason = SettingsHandler.backupRefusal(to: change) {
-            return done(CommandAnswer(verdict: .refused, reason: reason))
+        guard mistakes.isEmpty else {
+            // The members test the change all the same, so that the operator learns of all mistakes at once.
+            return testOnMembers(change, isDryRun: true) { answer in
+                let found = answer.verdict == .refused ? answer.reason.map { [$0] } ?? [] : []
+                let all = mistakes + (change.set.count > 1 ? found : [])
+                done(CommandAnswer(verdict: .refused, reason: all.joined(separator: "\n")))
+            }
         }
-        for setting in SharedSetting.allCases where setting.definition.isChanged(change) {
-            let refusal = node.status().refusal(of: setting.key, before: setting.definition.since)
-            if let refusal { return done(CommandAnswer(verdict: .refused, reason: refusal)) }
-        }
+        testOnMembers(change, isDryRun: isDryRun, done)
+    }
+
+    private func testOnMembers(
+        _ change: SettingsChange, isDryRun: Bool, _ done: @escaping (CommandAnswer) -> Void
+    ) {
         let proposal = SettingsProposal(change, security: node.document?.security)
         peers.askAll([node.me] + peers.others, PeerRequests.trial, proposal, within: Self.timeout) { [self] in
             // Only the answers of data members count, because other members have no Postgres to test with.
@@ -172,6 +186,9 @@ final class SettingsHandler: PeerService {
             if answer.verdict == .accepted, isOfPostgres {
                 answer.content = SettingsHandler.qualified(answer.content, of: change, trials, silent)
                 answer.content += SettingsHandler.remarks(on: trials, silent)
+                if change.set.contains(where: { $0.name == "ssl_cert_file" }) {
+                    answer.content.append(.warning(SettingsHandler.certificateWarning))
+                }
                 if let warning { answer.content.append(.warning(warning)) }
             }
             done(answer)
@@ -181,14 +198,15 @@ final class SettingsHandler: PeerService {
         complete(CommandAnswer(verdict: refusal == nil ? .accepted : .refused, reason: refusal))
     }
 
-    /// Returns an error message if the change sets an archiving parameter, and nil otherwise. The agents
-    /// override those parameters while backups are configured.
-    private static func backupRefusal(to change: SettingsChange) -> String? {
+    /// Returns an error message for each archiving parameter that the change sets. The agents override those
+    /// parameters while backups are configured.
+    private static func backupRefusals(to change: SettingsChange) -> [String] {
         let taken = ["archive_mode", "archive_command", "archive_library", "archive_timeout"]
-        guard let name = change.set.map(\.name).first(where: taken.contains) else { return nil }
-        let flag = name == "archive_timeout" ? "--archive-timeout DURATION" : "--off"
-        return "\(name) would have no effect: matriarchd sets it while backups are configured. "
-            + "Use `matriarch backup configure \(flag)`"
+        return change.set.map(\.name).filter(taken.contains).map { name in
+            let flag = name == "archive_timeout" ? "--archive-timeout DURATION" : "--off"
+            return "\(name) would have no effect: matriarchd sets it while backups are configured. "
+                + "Use `matriarch backup configure \(flag)`"
+        }
     }
 
     /// Returns the value of `synchronous_commit` in `settings` if commits would not wait for a standby to
@@ -242,8 +260,10 @@ final class SettingsHandler: PeerService {
             return CommandAnswer(verdict: .tryAgain, reason: reason)
         }
         if let (member, trial) = trials.first(where: { $0.trial.refusal != nil }) {
-            let reason = "\(member) rejects the change: \(trial.refusal ?? "")"
-            return CommandAnswer(verdict: .refused, reason: reason)
+            let lines = (trial.refusal ?? "").split(separator: "\n").map {
+                "\(member) rejects the change: \($0)"
+            }
+            return CommandAnswer(verdict: .refused, reason: lines.joined(separator: "\n"))
         }
         if !change.set.isEmpty, trials.allSatisfy({ $0.trial.obstacle != nil }),
             let (member, trial) = trials.first
@@ -251,8 +271,9 @@ final class SettingsHandler: PeerService {
             let reason = "no data member could test the settings, so nothing was changed; \(member): "
             return CommandAnswer(verdict: .tryAgain, reason: reason + (trial.obstacle ?? ""))
         }
-        let slip = trials.lazy.flatMap(\.trial.unknown).first(where: { !given.contains($0) })
-        return slip.map { CommandAnswer(verdict: .refused, reason: "there is no setting \($0)") }
+        let slips = Set(trials.flatMap(\.trial.unknown)).subtracting(given).sorted()
+        let reason = slips.map { "there is no setting \($0)" }.joined(separator: "\n")
+        return slips.isEmpty ? nil : CommandAnswer(verdict: .refused, reason: reason)
     }
 
     /// Corrects the lines in which the Raft leader reports a parameter as set on all members. The corrected

@@ -247,6 +247,7 @@ final class GuardSupervisor {
         report.hasCrashed = state.exit?.code == 1
         report.isKillPending = state.isKillPending
         (report.suspensionEnd, report.isSuspended) = (state.suspensionEnd, state.isSuspended)
+        report.ranUntil = state.ranUntil
         report.wasKilled = state.exit?.code ?? 0 < 0 && state.killedAt == nil && state.ending != .kill
         onReport?(report)
     }

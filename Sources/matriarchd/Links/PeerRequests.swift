@@ -60,8 +60,8 @@ enum PeerRequests {
     static let trial = PeerRequest<SettingsProposal, SettingsTestResult>("trial")
     /// Requests the configuration parameters of the peer's Postgres.
     static let settings = PeerRequest<String, [MemberSetting]?>(text: "settings")
-    /// Asks the primary which unlogged relations a switchover would empty.
-    static let unlogged = PeerRequest<String, [String]?>(text: "unlogged")
+    /// Asks the primary what a switchover would destroy: unlogged relations, and work in progress.
+    static let switchoverWarnings = PeerRequest<String, [String]?>(text: "unlogged")
     /// Asks whether the peer's Postgres accepts the proposed access rules (pg_hba.conf).
     static let access = PeerRequest<AccessPolicy, AccessRulesTestResult>("access")
     /// Requests one page of the backends of the peer's Postgres, or of the clients of the peer's proxy.
@@ -90,9 +90,12 @@ enum PeerRequests {
     /// Asks the standby that was kept on the old version during a major upgrade whether its Postgres could
     /// start after a rollback.
     static let rollback = PeerRequest<String, SettingsTestResult>(text: "rollback")
+    /// Has the peer call its hook with a test alarm.
+    static let hookTest = PeerRequest<String, HookTestResult>(text: "hook-test")
 
     static let all: [any AnyPeerRequest] = [
-        events, clock, findings, checks, trial, settings, unlogged, access, sessions, accounts, repository,
-        backup, verify, restore, upgradeCheck, upgradeFile, rollback, keptSessions,
+        events, clock, findings, checks, trial, settings, switchoverWarnings, access, sessions, accounts,
+        repository,
+        backup, verify, restore, upgradeCheck, upgradeFile, rollback, keptSessions, hookTest,
     ]
 }

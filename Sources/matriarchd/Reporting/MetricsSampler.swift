@@ -34,7 +34,8 @@ final class MetricsSampler: Sendable {
             instance: configuration.postgresInstance,
             questions: {
                 PostgresStatistics.questions(major: $0).map { .init($0, isCostly: $1) } + [
-                    .init(VacuumHorizon.question), .init(ReadinessProbe.trigger),
+                    .init(ConsumerSlot.question), .init(VacuumHorizon.question),
+                    .init(ReadinessProbe.trigger),
                 ]
             },
             poller: poller
@@ -49,6 +50,7 @@ final class MetricsSampler: Sendable {
             case .answers(var answers):
                 readinessTrigger.value = answers.removeLast().rows.first?[0]
                 sample.horizon = VacuumHorizon(rows: answers.removeLast().rows)
+                sample.slots = answers.removeLast().rows.map(ConsumerSlot.init)
                 newest = PostgresStatistics(
                     answers.map { ($0.rows, $0.took) }, server: server, after: published.value, at: now)
                 sample.postgres = newest.map { [$0.connections] } ?? []

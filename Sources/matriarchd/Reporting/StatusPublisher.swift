@@ -1,3 +1,4 @@
+internal import Config
 import Consensus
 public import Control
 public import HTTP

@@ -73,7 +73,8 @@ final class Agent {
         self.directory = directory
         self.hooks = hooks
         alarmFile = try AlarmFile(directory: directory.path, loop: loop)
-        local.node.inherit(alarmFile.read())
+        let saved = alarmFile.read()
+        local.node.inherit(saved.memory)
         credentialFiles = CredentialFiles(configuration, loop: loop)
         differences = LocalSettingDifferences(
             configuration, node.settings.credentials,
@@ -88,6 +89,7 @@ final class Agent {
             node: local, loop: loop, network: network, journal: journal, clients: clients,
             writeProbe: writeProbe)
         connectParts()
+        hooks.inherit(saved.undelivered ?? [])
     }
 
     private func connectParts() {
@@ -106,6 +108,10 @@ final class Agent {
         helpers.switchovers.tell = { [unowned self] in tell(.refused, .warning, $0) }
         helpers.schedule.tell = { [unowned self] in tell(.scheduled, $0, $1) }
         helpers.clock.onVerdict = { [local] in local.node.observe(.clockDiffers, $0, until: .never) }
+        hooks.onVerdict = { [local] in local.node.observe(.hookFails, $0, until: .never) }
+        helpers.hookTest.callHook = { [hooks, local] in
+            hooks.test(on: local.me.name, term: local.node.term, $0)
+        }
         helpers.sessionWatch.tell = { [unowned self] in tell($0, $1, $2) }
         helpers.proxyKeys.tell = helpers.sessionWatch.tell
         health.readiness.plan = { [local] in local.node.readinessPlan }
@@ -160,9 +166,9 @@ final class Agent {
             credentialFiles.follow(document.credentials)
             executor.follow(document.memberLogin)
         }
-        hooks.note(node.roleForOthers, local.configuration, term: node.term)
+        hooks.note(node.roleForOthers, term: node.term)
         reportDifferences(in: node.hard.committed)
-        alarmFile.follow(node)
+        alarmFile.follow(node, undelivered: hooks.undelivered)
         if exchange(&lastOpenPrimary, with: node.openPrimary) != node.openPrimary, node.openPrimary != nil {
             loop.after(Agent.takeoverRecordTime) { [weak self] in self?.reportTakeover() }
         }
@@ -190,13 +196,21 @@ final class Agent {
     /// Sets up the check of the configuration files on disk. The check then runs with each periodic sample,
     /// and when a command such as `matriarch doctor` requests it.
     func checkSettings(of asked: AgentArguments) {
-        let check = SettingsCheck(node: local, loop: loop, asked: asked) { [unowned self] faults, unproven in
+        let check = SettingsCheck(node: local, loop: loop, asked: asked) { [unowned self] in
             var settings = local.node.settings
-            (settings.faults, settings.unproven) = (faults, unproven)
+            (settings.faults, settings.startFailure, settings.unproven) = ($0, $1, $2)
             local.node.reload(settings)
             feed(.tick)
         }
         (helpers.checks.settings, helpers.doctor.settings) = (check, check)
+    }
+
+    /// Begins a planned stop. The configuration on disk is checked first, so that the other members learn
+    /// whether this agent will be able to start again.
+    func stop() {
+        let begin = { [unowned self] in request(.stop) { _ in } }
+        guard let check = helpers.checks.settings else { return begin() }
+        check.run(then: begin)
     }
 
     private func sampleProxy() {
@@ -207,7 +221,7 @@ final class Agent {
     }
 
     /// Calls `then` once the running hooks have finished. It is used after the node has exited.
-    func finishHooks(_ then: @escaping () -> Void) { hooks.finish(local.configuration, then: then) }
+    func finishHooks(_ then: @escaping () -> Void) { hooks.finish(then: then) }
 
     /// Fetches the events of all members for the web status page.
     func fetchClusterEvents() {
@@ -230,6 +244,7 @@ final class Agent {
     func reload(_ configuration: Configuration) {
         local.configuration = configuration
         certificates?.checkForRenewal()
+        hooks.reload(configuration)
         Log.writeJSON(configuration.logFormat == .json)
         var settings = local.node.settings
         configuration.renew(&settings)
@@ -281,12 +296,12 @@ final class Agent {
         journal.append(event)
         publisher.show(journal.newest)
         publisher.note(event)
-        hooks.note(event, local.configuration)
+        hooks.note(event)
     }
 
     private func perform(_ job: JobID, _ order: PostgresOperation) {
         guard case .promote = order else { return execute(job, order) }
-        hooks.precede(local.configuration, term: local.node.term) { [unowned self] in execute(job, order) }
+        hooks.precede(term: local.node.term) { [unowned self] in execute(job, order) }
     }
 
     private func execute(_ job: JobID, _ order: PostgresOperation) {

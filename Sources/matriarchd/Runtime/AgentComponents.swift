@@ -14,6 +14,7 @@ struct AgentComponents {
     let inquiries: PostgresQueryService
     let doctor: Doctor
     let checks: ChecksHandler
+    let hookTest: HookTestHandler
     let settings: SettingsHandler
     let access: AccessHandler
     let sessions: SessionsHandler
@@ -46,6 +47,7 @@ struct AgentComponents {
         inquiries = PostgresQueryService(node: node, loop: loop, peers: peers)
         doctor = try Doctor(node: node, loop: loop, peers: peers, network: network)
         checks = ChecksHandler(node: node, loop: loop, peers: peers)
+        hookTest = HookTestHandler(node: node, loop: loop, peers: peers)
         settings = SettingsHandler(node: node, loop: loop, peers: peers, inquiries: inquiries)
         access = AccessHandler(node: node, loop: loop, peers: peers)
         sessions = SessionsHandler(node: node, loop: loop, peers: peers, clients: clients)

@@ -24,7 +24,7 @@ final class SettingsCheck {
     private let node: any NodeView
     private let loop: EventLoop
     private let asked: AgentArguments
-    private let report: ([ReadinessFault], _ unproven: String?) -> Void
+    private let report: ([ReadinessFault], _ startFailure: String?, _ unproven: String?) -> Void
     private let limit = BackgroundJob.ConcurrencyLimit(2)
     private var found = ConfigurationFileCheckResult()
     private var isRunning = false
@@ -33,7 +33,7 @@ final class SettingsCheck {
 
     init(
         node: any NodeView, loop: EventLoop, asked: AgentArguments,
-        report: @escaping ([ReadinessFault], _ unproven: String?) -> Void
+        report: @escaping ([ReadinessFault], _ startFailure: String?, _ unproven: String?) -> Void
     ) {
         (self.node, self.loop, self.asked, self.report) = (node, loop, asked, report)
     }
@@ -57,7 +57,7 @@ final class SettingsCheck {
             }
             isRunning = false
             if faults != node.settings.faults || unproven != node.settings.unproven {
-                report(faults, unproven)
+                report(faults, found.problems.first, unproven)
             }
             for done in served { done() }
             if !waiting.isEmpty { run() }

@@ -63,7 +63,7 @@ extension AgentProcess {
             places: try LSNWatch(instance: instance),
             certificates: try CertificateWatch(proof, instance: instance, loop: loop),
             secret: proof.secret,
-            hooks: try Hooks(loop: loop), states: states, directory: directory, node: node)
+            hooks: try Hooks(configuration, loop: loop), states: states, directory: directory, node: node)
         reference.agent = agent
         listen(to: keeper, for: agent, reference, on: loop)
         return agent

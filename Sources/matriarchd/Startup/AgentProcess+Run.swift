@@ -102,7 +102,7 @@ extension AgentProcess {
         case SIGTERM, SIGINT:
             isStopping = true
             manager?.tell("STOPPING=1")
-            agent.request(.stop) { _ in }
+            agent.stop()
         case SIGUSR1:
             let wish = SwitchoverRetrier.SwitchoverRequest(.signalSwitchover) { answer in
                 guard answer.verdict != .accepted else { return }
@@ -110,7 +110,9 @@ extension AgentProcess {
                 Log.warning("SIGUSR1: no switchover: \(why)")
             }
             agent.helpers.switchovers.submit(wish)
-        case SIGHUP: reload(agent)
+        case SIGHUP:
+            reload(agent)
+            agent.helpers.checks.settings?.run()
         case SIGUSR2: replaceBinary(agent)
         default: break
         }

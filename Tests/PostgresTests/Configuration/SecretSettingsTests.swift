@@ -1,3 +1,4 @@
+import Config
 import Platform
 import Supervision
 import TestSupport

@@ -58,7 +58,11 @@ struct ArchiverProgressCheck {
     private func cause(ofFailureOn name: String, _ memory: inout ArchiveRunState) throws -> String? {
         let (subject, script) = (primary.subject, context.instance.pushScript)
         guard subject.library.isEmpty else { return "see `journalctl -u matriarch-guard`" }
-        if subject.command == script.archiveCommand { return script.lastError }
+        if subject.command == script.archiveCommand {
+            // The archiver retries at least once a minute, and pgBackRest's own timeout is another minute.
+            return script.lastError(within: .seconds(150))
+                ?? "the latest attempt has not reported an error yet"
+        }
         let isKnown = memory.cause.map { $0.name == name && !$0.until.isPast } ?? false
         if !isKnown, try primary.archiver.isArchiverIdle() {
             let command = ArchiveCommand(text: subject.command, context: context, limit: memory.fileLimit)

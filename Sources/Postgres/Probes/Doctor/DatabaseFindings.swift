@@ -28,18 +28,26 @@ extension PostgresInstance {
         return ask(HealthQuery.ofEachDatabase, in: ordered, on: &tour, until: deadline)
     }
 
-    /// Returns warnings about the unlogged tables and sequences that a switchover from this primary would
-    /// reset. This call blocks, so it must not run on the agent's control thread.
-    public func unloggedWarnings(within budget: Duration) -> [String] {
+    /// Returns warnings about the long-running work that a switchover from this primary would cut, and about
+    /// the unlogged tables and sequences that it would reset. This call blocks, so it must not run on the
+    /// agent's control thread.
+    public func switchoverWarnings(within budget: Duration) -> [String] {
         let deadline = Deadline.after(budget)
         do throws(PostgresError) {
-            let all = try databases(try openSession(until: deadline), until: deadline)
+            let session = try openSession(until: deadline)
+            let work = try HealthQuery.findings([.longRunningWork], by: session, until: deadline)
+            let all = try databases(session, until: deadline)
             // After the deadline, the remaining databases are included without a look at their files, so that
             // the result reports them as unchecked.
             let names = all.filter { deadline.isPast || hasUnloggedRelations($0) }.map(\.name)
             var tour = DatabaseRotation()
-            return ask(HealthQuery.unlogged, in: names, on: &tour, until: deadline).map(\.text)
-        } catch { return ["could not check for unlogged tables, which a switchover empties: \(error)"] }
+            return (work + ask(HealthQuery.unlogged, in: names, on: &tour, until: deadline)).map(\.text)
+        } catch {
+            return [
+                "could not check for the long-running work and unlogged tables that a switchover "
+                    + "loses: \(error)"
+            ]
+        }
     }
 
     typealias Database = (oid: String, name: String)

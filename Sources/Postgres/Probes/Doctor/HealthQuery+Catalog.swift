@@ -129,7 +129,9 @@ extension HealthQuery {
     // MARK: Queries that run in each database
 
     static let ofEachDatabase =
-        unlogged + [loginTriggers, missingExtensions] + collationsInDatabase + [weakFunctions, repmgr]
+        unlogged + [loginTriggers, missingExtensions, invalidIndexes] + collationsInDatabase + [
+            weakFunctions, repmgr,
+        ]
 
     /// The queries for unlogged tables and sequences, whose contents are reset by every switchover or
     /// failover.

@@ -36,7 +36,7 @@ struct PrimaryDutyCheck {
             .hook,
             failure: access(hook, X_OK) == 0 ? nil : "hook_command \(hook) is missing or not executable",
             remedy: "install the hook on \(member), and make it executable for the agent's user",
-            otherwise: "\(hook) is executable")
+            otherwise: "\(hook) is executable; `matriarch alarms --test` tests whether it works")
     }
 
     private func rows(_ question: String) throws -> [[String]] {

@@ -6,6 +6,9 @@ struct LeaseRenewalStats: Sendable {
     /// How long a slow renewal is still reported by `matriarch doctor`.
     static let memory = Duration.seconds(7 * 86400)
     private static let gapLimit = 100
+    /// The number of slow renewals from which `matriarch doctor` suggests a longer lease. A longer lease
+    /// slows down every failover, so a single incident does not justify it.
+    static let repeatedMisses = 3
 
     /// A histogram of the gaps between lease renewals, in seconds. A gap starts when the leader sends the
     /// heartbeats that lead to one renewal, and ends when the answers for the next renewal arrive.
@@ -51,22 +54,32 @@ extension Node {
                 remedy: "on that member, run `systemctl restart matriarchd`. The command switches over "
                     + "to another member, and then restarts both the agent and matriarch-guard")
         }
-        let misses = renewals.nearMisses.filter {
+        let gaps = renewals.nearMisses.filter {
             $0.length > lease / 2 && now - $0.at < LeaseRenewalStats.memory
         }
-        guard let worst = misses.max(by: { $0.length < $1.length }) else {
+        guard let worst = gaps.max(by: { $0.length < $1.length }) else {
             return DiagnosticFinding(
                 .ok, "lease", "lease_duration is long enough: no lease renewal has taken more than half of it"
             )
         }
-        let fitting = min((worst.length * 2).wholeSeconds + 1, 60)
+        let longest = "the longest gap was \(worst.length.milliseconds) ms, \((now - worst.at).roughly) ago"
+        let search = "find what stalls the network or the machines"
+        // A gap that outlasts the lease is recorded only if the primary was suspended and then continued.
+        let misses = gaps.map(\.length).filter { $0 <= lease }
+        guard let nearest = misses.max() else {
+            let count = gaps.count == 1 ? "once" : "\(gaps.count) times"
+            let text =
+                "the primary's lease expired \(count); \(longest). "
+                + "The primary was suspended and kept its sessions, so the lease does not need to be longer"
+            return DiagnosticFinding(.note, "lease", text, remedy: search)
+        }
+        let fitting = min((nearest * 2).wholeSeconds + 1, 60)
         let longer = ", or accept slower failovers: matriarch config set lease_duration=\(fitting)s"
+        let isHabit = misses.count >= LeaseRenewalStats.repeatedMisses && lease < .seconds(fitting)
         return .advice(
             "lease",
-            "\(misses.count) lease renewals took more than half of the lease of "
-                + "\(lease.milliseconds) ms; the longest gap was \(worst.length.milliseconds) ms, "
-                + "\((now - worst.at).roughly) ago",
-            remedy: "find what stalls the network or the machines" + (lease < .seconds(fitting) ? longer : "")
-        )
+            "\(gaps.count) lease renewal\(gaps.count == 1 ? "" : "s") took more than half of the lease of "
+                + "\(lease.milliseconds) ms; \(longest)",
+            remedy: search + (isHabit ? longer : ""))
     }
 }

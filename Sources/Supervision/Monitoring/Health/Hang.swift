@@ -33,7 +33,7 @@ extension Node {
     /// The reason why the local Postgres is considered hung. It is nil if Postgres works, is merely slow, or
     /// is not running.
     var hang: String? {
-        guard fence.isPostgresAlive, suspendedUntil == nil else { return nil }
+        guard fence.isPostgresAlive, suspendedUntil == nil, !health.isHaltedByGuard else { return nil }
         if let hang = storageHang ?? damage { return hang }
         // Postgres is reported as unresponsive only after a poll has already waited for half of the default
         // `hang_timeout`. So this code waits only for the amount by which the configured timeout exceeds the
@@ -45,7 +45,7 @@ extension Node {
                 + (postgres.report?.error.map { ": \($0)" } ?? "")
         }
         guard let silence = freshHealth?.connectionSilence, silence >= settings.hangTimeout,
-            now - (fence.wokeAt ?? .distantPast) >= settings.hangTimeout
+            now - max(fence.wokeAt ?? .distantPast, health.haltEndedAt) >= settings.hangTimeout
         else {
             return nil
         }

@@ -4,6 +4,9 @@ import Consensus
 extension Node {
     /// Notes the faults that the rules act on, before the rules are evaluated.
     mutating func watchFaults() {
+        // At the end of a suspension the guard disarms itself, and only then kills Postgres.
+        let isBeingKilled = health.isHaltedByGuard && fence.isPostgresAlive && fence.armedEpoch == nil
+        health.observe(isHaltedByGuard: suspendedUntil != nil || isBeingKilled, at: now)
         watchPrimaryFaults()
         watchDiskSpace()
     }
@@ -12,6 +15,7 @@ extension Node {
     /// decided.
     mutating func observeHealth() {
         watchWrites()
+        watchInterruption()
         watchHealth()
         watchDiskSpeed()
         watchStream()

@@ -39,6 +39,11 @@ struct PostgresHealthState: Sendable {
     private(set) var isCutOff = false
     private var streamMissedSince: Instant?
     private(set) var slowDiskSince: Instant?
+    /// Whether the guard has suspended Postgres, and Postgres has neither continued nor exited since.
+    /// Postgres can't answer during that time, so its silence is no sign of a hang.
+    private(set) var isHaltedByGuard = false
+    /// The time at which `isHaltedByGuard` last became false.
+    private(set) var haltEndedAt = Instant.distantPast
 
     mutating func reported(_ report: HealthReport) { self.report = report }
     mutating func sampled(_ sample: HealthCheckSample) { self.sample = sample }
@@ -54,6 +59,11 @@ struct PostgresHealthState: Sendable {
     }
 
     mutating func startEnded() { stalledStart = nil }
+
+    mutating func observe(isHaltedByGuard isHalted: Bool, at now: Instant) {
+        if isHaltedByGuard, !isHalted { haltEndedAt = now }
+        isHaltedByGuard = isHalted
+    }
 
     mutating func observe(isStoppingUnasked: Bool, at now: Instant) {
         unaskedStopSince = isStoppingUnasked ? unaskedStopSince ?? now : nil

@@ -39,29 +39,52 @@ extension Node {
     var notWritableReason: String? {
         guard isOpen, !isWritable else { return nil }
         if let clientBlockingFault { return clientBlockingFault.reason }
-        if let failure = health.writes.failure {
+        if let failure = health.writes.failure, failure != WriteProbeState.timeout {
             return "the agent's test write to Postgres failed: \(failure)"
         }
-        guard let passed = health.writes.passed else {
-            return "the agent's first test write to the primary has not committed yet"
-        }
-        return
-            "commits have been blocked for \((now - passed).milliseconds / 1000) s; possible causes: a "
-            + "hung disk, or synchronous standbys that do not acknowledge commits"
+        let state =
+            health.writes.passed.map { "commits have been blocked for \((now - $0).roughly)" }
+            ?? "the agent's first test write to the primary has not committed yet"
+        if let silentStandbysText { return "\(state): \(silentStandbysText)" }
+        guard health.writes.passed != nil else { return state }
+        return state
+            + "; possible causes: a hung disk, or synchronous standbys that do not acknowledge commits"
+    }
+
+    /// The synchronous standbys whose agents have fallen silent, if the others are too few to acknowledge a
+    /// commit. Otherwise the list is empty.
+    private var silentStandbys: [MemberID] {
+        guard let durability = document?.durability, durability.isQuorum else { return [] }
+        let standbys = durability.current.members.filter { $0 != me }
+        let limit = max(.seconds(2), raft.timings.heartbeat * 3)
+        let silent = standbys.filter { peers.report(of: $0).map { now - $0.at >= limit } ?? true }
+        return standbys.count - silent.count < durability.current.acknowledgements ? silent : []
+    }
+
+    /// A message that names the standbys for which commits wait, or nil if enough standbys answer.
+    var silentStandbysText: String? {
+        let names = silentStandbys.map(\.name).joined(separator: ", ")
+        return names.isEmpty ? nil : "\(me) lost contact with its synchronous standbys (\(names))"
     }
 
     mutating func watchWrites() { if !wantsWriteProbe { health.writes = WriteProbeState() } }
 
     var stuckWrites: Problem? {
+        // An agent that was frozen has made no test writes meanwhile, so that time does not count.
         guard let opened = leadership?.primary.openedAt,
-            now - (health.writes.passed ?? opened) > WriteProbeState.validity, clientBlockingFault == nil,
-            let cause = notWritableReason
+            now - max(health.writes.passed ?? opened, interruptions.resumedAt ?? .distantPast)
+                > WriteProbeState.validity,
+            clientBlockingFault == nil, let cause = notWritableReason
         else { return nil }
-        let problem = Problem.alarm(
-            .writesStuck, of: me.name, "\(me): \(cause)",
-            remedy: health.writes.hasFailed
-                ? "read the server log on \(me)"
-                : "check the disk of \(me), and the synchronous standbys in `matriarch status`")
+        let remedy =
+            if health.writes.hasFailed, health.writes.failure != WriteProbeState.timeout {
+                "read the server log on \(me)"
+            } else if silentStandbys.isEmpty {
+                "look at the synchronous standbys in `matriarch status`. If they stream, check the disks"
+            } else {
+                "check the machines of those standbys, and the network between them and \(me)"
+            }
+        let problem = Problem.alarm(.writesStuck, of: me.name, "\(me): \(cause)", remedy: remedy)
         // The alarm is delayed while any member is being stopped on purpose. When the whole cluster is shut
         // down, the primary stops last, so its commits may block after its standbys have gone.
         let isPlanned = document?.members.contains { plannedWork(of: $0.id) == .stop } == true

@@ -9,6 +9,8 @@ struct WriteProbeState: Hashable, Sendable {
     /// How long a successful probe stays valid, counted from its start. The value is one probe interval plus
     /// one probe timeout.
     static let validity = Duration.seconds(3)
+    /// The `failure` of a probe that was too slow, but got no error from Postgres.
+    static let timeout = "no answer in time"
 
     /// The start time of the latest successful probe, or nil if no probe has succeeded yet.
     private(set) var passed: Instant?
@@ -20,7 +22,7 @@ struct WriteProbeState: Hashable, Sendable {
     ///
     /// - Parameter began: The start time of the probe if it succeeded, or nil if it failed.
     mutating func probed(began: Instant?, error: String?) {
-        failure = began == nil ? error?.bounded ?? "no answer in time" : nil
+        failure = began == nil ? error?.bounded ?? Self.timeout : nil
         if let began { passed = began }
     }
 }

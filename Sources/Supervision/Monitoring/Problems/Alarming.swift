@@ -68,6 +68,11 @@ extension Node {
             } else if found.stage == nil, ReadinessState.isRepairable(faults) {
                 return found.routine(for: Node.repairTime)
             }
+        } else if found.isOf(.memberStopped), let raised = alarms.entry(found.key)?.problem,
+            raised.severity == .alarm
+        {
+            // A new leader may lack the member's last report, which gave the reason for the alarm.
+            return raised.aged(from: now - .milliseconds(found.ageMilliseconds), to: now).routine(for: .zero)
         } else if found.isOf(.memberStopped), let since = alarms.entry(found.key)?.since,
             now - since >= Node.maintenanceTime,
             document?.member(MemberID(found.member ?? ""))?.isProxy != true
@@ -83,6 +88,9 @@ extension Node {
             // The problem is only a warning at first, because every switchover and every start of an agent
             // briefly looks like an outage.
             problem.isRoutineAtFirst = true
+        } else if found.isOf(.noQuorum), alarms.raised.contains(where: { $0.problem.isOf(.writesStuck) }) {
+            // The operator has already been called about the effect, and should hear the cause without delay.
+            problem.delay = .zero
         }
         return problem
     }
@@ -116,7 +124,7 @@ extension Node {
     mutating func watchProblems() {
         let local = localProblems
         guard alarms.beginSurveyIfDue(local: local, at: now) else { return }
-        alarms.report(local + (durabilityProblem.map { [$0] } ?? []) + vacuumProblems)
+        alarms.report(local + (durabilityProblem.map { [$0] } ?? []) + vacuumProblems + slotProblems)
         let status = statusWithoutProblems(at: now)
         let found = found(in: status)
         alarms.surveyed(found, speaks: ownsSharedAlarms(status), isInService: status.isInService, at: now)
@@ -203,8 +211,11 @@ extension Node {
         } else if kind == .readyAgain, alarms.raised.contains(where: { $0.problem.isOf(.notReady) }) {
             (kind, text) = (.resolved, "\(subject) passes the \(problem.part ?? "") readiness check again")
         }
-        let end = problem.isOf(.writesStuck) ? raised.foundAt : now
-        var event = newEvent(kind, .notice, "\(text) (the problem lasted \((end - raised.since).roughly))")
+        // The time since an alarm's detection is not the downtime, which is known only from its record.
+        text +=
+            problem.isOf(.writesStuck) || problem.isOf(.noWrites)
+            ? downtimeText(since: raised.since) : " (first detected \((now - raised.since).roughly) ago)"
+        var event = newEvent(kind, .notice, text)
         if problem.severity == .alarm { event.alarm = problem.key }
         emit(.record(event))
     }

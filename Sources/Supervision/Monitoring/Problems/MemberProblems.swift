@@ -33,6 +33,14 @@ extension StatusReport {
         // The absence of a proxy member is only a warning, because no other member depends on a proxy member.
         // A planned shutdown is only a warning too.
         if member.role == .proxy || member.plannedWork == .stop { problem.severity = .warning }
+        if member.plannedWork == .stop, let failure = member.startFailure {
+            problem = .alarm(
+                .memberStopped, of: name,
+                "\(name) was shut down, and its agent can't start again: \(failure)",
+                remedy: "on \(name): run `matriarchd --check-config`, fix the errors that it lists, and run "
+                    + "`systemctl start matriarchd`")
+            problem.stage = "cannot-start"
+        }
         problem.ageMilliseconds = member.ageMilliseconds ?? 0
         return problem
     }

@@ -6,9 +6,8 @@ extension Node {
     /// Records that this leader's primary has just been opened to clients.
     mutating func recordOpening(under leadership: LeaderTermState) {
         var opening = failoverRecord(leadership)
-        opening.outage = outage(before: opening)
+        addOutage(to: &opening)
         emit(.record(opening))
-        recordFailover(opening)
         alarms.primaryOpened()
     }
 

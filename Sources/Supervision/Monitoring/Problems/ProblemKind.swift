@@ -36,6 +36,9 @@ public enum ProblemKind: String, CaseIterable, Sendable {
     case writesStuck = "writes-stuck"
     case diskSlow = "disk-slow"
     case vacuumHeld = "vacuum-held"
+    case slotLost = "slot-lost"
+    case slotAtRisk = "slot-at-risk"
+    case hookFails = "hook-fails"
     case clockDiffers = "clock-differs"
     case archiveFails = "archive-fails"
     case archiveGap = "archive-gap"
@@ -231,6 +234,20 @@ public enum ProblemKind: String, CaseIterable, Sendable {
                 topic: "vacuum", causes: [], scope: .primary, begins: .whenFound,
                 ends: .when { $0.vacuumHorizon != nil },
                 endEvent: .resolved, endText: clearedText)
+        case .slotLost:
+            ProblemDefinition(
+                topic: "slots", causes: [], scope: .primary, begins: .whenFound,
+                ends: .when { $0.consumerSlots != nil },
+                endEvent: .resolved, endText: { _ in "the primary no longer has the invalidated slot" })
+        case .slotAtRisk:
+            ProblemDefinition(
+                topic: "slots", causes: [], scope: .primary, begins: .whenFound,
+                ends: .when { $0.consumerSlots != nil },
+                endEvent: .resolved, endText: clearedText)
+        case .hookFails:
+            ProblemDefinition(
+                topic: "hook", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
+                endEvent: .resolved, endText: { "\($0) no longer has a failed call of its hook" })
         case .clockDiffers:
             ProblemDefinition(
                 topic: "clock", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,

@@ -44,6 +44,7 @@ extension Node {
         beacon.drainMilliseconds = drainsUntil.map { max(0, ($0 - now).milliseconds) }
         beacon.writable = isWritable
         if isOpen { beacon.stalledMilliseconds = writesStalledAt.map { (now - $0).milliseconds } }
+        beacon.outage = interruptions.recordToAnnounce(at: now)
         beacon.final = switchover.finalOnRelease
         if switchover.closing?.term == raft.term { beacon.closing = switchover.closing?.times }
         addSlots(to: &beacon)
@@ -85,6 +86,7 @@ extension Node {
 
     /// Tells the operator, the leader and the local proxy what has changed in this step.
     mutating func announce() {
+        recordDurabilityChange()
         warnOfUnpromotable()
         reportKeptDeadMembers()
         watchProblems()

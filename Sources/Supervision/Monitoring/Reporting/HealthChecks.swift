@@ -29,6 +29,8 @@ public struct HealthCheckSample: Hashable, Sendable {
     /// How close the database is to transaction ID wraparound, and what holds vacuum back; nil unless this
     /// member is the primary.
     public var horizon: VacuumHorizon?
+    /// The users' replication slots that are closest to being invalidated. It is empty on a standby.
+    public var slots: [ConsumerSlot] = []
 
     /// The age at which a sample is too old to be used. A new sample is normally taken at least every 30
     /// seconds.

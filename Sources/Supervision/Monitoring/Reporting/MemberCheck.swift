@@ -79,6 +79,10 @@ extension Node {
                     + "check either: \($0.reason)"
             )
         }
+        if let failure = alarms.outside.first(where: { $0.problem.isOf(.hookFails) })?.problem {
+            passed.removeAll { $0.0 == ReadinessCheck.hook.rawValue }
+            unproven.append((ReadinessCheck.hook.rawValue, failure.cause))
+        }
         if let why = settings.unproven { unproven.append((ReadinessCheck.settings.rawValue, why)) }
         func listed(_ lines: [(String, String)], isProven: Bool) -> [MemberCheck] {
             lines.filter { line in !faults.contains { $0.check == line.0 } }.map { name, text in

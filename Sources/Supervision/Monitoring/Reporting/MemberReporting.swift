@@ -71,6 +71,8 @@ extension Node {
         }
         (report.problems, report.plannedWork) = (reportedProblems, plannedWork(of: me)?.rawValue)
         (report.unwrittenMilliseconds, report.raised) = (unwrittenMilliseconds, alarms.ownKeys)
+        if report.unwrittenMilliseconds != nil { report.lastWrite = interruptions.account }
+        if isStopping { report.startFailure = settings.startFailure?.bounded }
         return report
     }
 

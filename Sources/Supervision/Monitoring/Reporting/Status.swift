@@ -127,7 +127,7 @@ extension Node {
         // Only the current leader reports on cluster-wide problems. Such problems in the report of any
         // other member, for example a former primary, are out of date.
         if member.id != heardLeader { line.found.removeAll { $0.isShared } }
-        line.failingLines = heard.report.failingLines ?? [:]
+        (line.failingLines, line.startFailure) = (heard.report.failingLines ?? [:], heard.report.startFailure)
         line.barsClients = heard.report.notReady?.contains { $0.barsClients == true } ?? false
         line.timeline = heard.report.position?.timeline
         line.lsn = heard.report.position?.lsn

@@ -98,6 +98,7 @@ public struct StatusReport: Hashable, Codable, Sendable {
         var found: [Problem] = []
         var failingLines: [String: String] = [:]
         var plannedWork: PlannedWork?
+        var startFailure: String?
         var barsClients = false
 
         enum CodingKeys: String, CodingKey {
