@@ -32,7 +32,7 @@ struct SettingsFile {
                 }
                 return lags[1] > lags[0]
             }
-            guard let to, ["fsync", "full_page_writes", "synchronous_commit"].contains(key) else {
+            guard let to, key == "synchronous_commit" else {
                 return false
             }
             return !OperatorTLSSettings.isTrue(to) && to.lowercased() != "remote_apply"

@@ -45,8 +45,10 @@ struct SettingsFileTests {
 
     @Test(arguments: [
         ("synchronous_mode = quorum_strict", "", 2), ("work_mem = 8MB", "jit = off", 1),
-        ("synchronous_mode = quorum_strict", "synchronous_mode = quorum", 1), ("", "fsync = off", 1),
-        ("", "maximum_lag_on_failover = 1GB", 1), ("work_mem = 8MB", "work_mem = 9MB\nfsync = on", 0),
+        ("synchronous_mode = quorum_strict", "synchronous_mode = quorum", 1),
+        ("", "synchronous_commit = local", 1),
+        ("", "maximum_lag_on_failover = 1GB", 1),
+        ("work_mem = 8MB", "work_mem = 9MB\nsynchronous_commit = on", 0),
         ("synchronous_mode = off", "synchronous_mode = quorum", 0), ("synchronous_mode = quorum", "", 0),
     ])
     func aResetAndWeakerDurabilityGetAWarning(present: String, wanted: String, count: Int) throws {

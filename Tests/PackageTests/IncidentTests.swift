@@ -25,7 +25,7 @@ struct SystemdIncidentTests {
             self.cluster = cluster
             try office.type(
                 """
-                useradd oncall
+                useradd -m oncall
                 DEBIAN_FRONTEND=noninteractive apt-get install --no-install-recommends exim4-daemon-light \\
                     postgresql-client-\(SystemdCluster.postgres)
                 sed -i -e "s/^dc_local_interfaces=.*/dc_local_interfaces='0.0.0.0'/" \\
@@ -149,10 +149,14 @@ struct SystemdIncidentTests {
                 for machine in standbys { try machine.boot() }
             }
             #expect(lostMajority == [])
+            let reported = site.mail.count { ["downtime", "failover"].contains($0.kind) }
             let frozen = try site.judge("freeze-all", victims: site.members) {
                 for machine in site.members { try machine.setFrozen(true) }
                 pause(.seconds(14))
                 for machine in site.members { try machine.setFrozen(false) }
+                waitUntil("a mail reports the freeze", within: .seconds(120), every: .seconds(1)) {
+                    site.mail.count { ["downtime", "failover"].contains($0.kind) } > reported
+                }
             }
             #expect(frozen == [])
             primary = try cluster.primary()
@@ -236,8 +240,10 @@ struct SystemdIncidentTests {
             """, within: .seconds(300))
         primary.waitFor("matriarch switchover --to \(standby.name)")
         site.office.waitFor("pg_isready -h 10.77.0.100")
-        standby.waitFor(
-            "journalctl -u matriarchd -o cat | grep 'hook was called.*role primary' | grep -qv said=")
+        let call = "journalctl -u matriarchd -o cat | grep 'the hook.*role primary'"
+        standby.waitFor(call)
+        let logged = try standby.type(call)
+        #expect(logged.contains("was called") && !logged.contains("said="), "\(logged)")
         primary.waitFor("matriarch switchover --to \(primary.name)")
         standby.waitFor("! ip address | grep -qF 10.77.0.100")
     }

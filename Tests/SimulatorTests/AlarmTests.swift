@@ -208,6 +208,20 @@ import Testing
         cluster.run(for: .seconds(30))
         try cluster.expectTrueDowntime()
         #expect(cluster.outage?.reason?.contains("\(primary) stalled") == true, "\(cluster.outage)")
+        #expect(cluster.calls == ["alarm \(suspends ? "downtime" : "failover")/\(primary)"])
+    }
+
+    /// After a freeze, systemd's watchdog replaces every agent.
+    @Test func newAgentsLearnTheDowntimeOfAFreezeFromTheGuard() throws {
+        let (cluster, primary, others) = try whole { $0.suspendsPrimary = true }
+        let machines = ([primary] + others).compactMap(cluster.world.machine)
+        for machine in machines { machine.pause(clockToo: false) }
+        cluster.run(for: .seconds(14))
+        for machine in machines { machine.resume(clockToo: false) }
+        ([primary] + others).forEach(cluster.killAgent)
+        ([primary] + others).forEach(cluster.startAgent)
+        cluster.run(for: .seconds(30))
+        try cluster.expectTrueDowntime()
     }
 
     @Test func aPauseOfThePrimarysAgentAloneIsNoInterruption() throws {

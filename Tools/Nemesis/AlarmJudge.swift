@@ -12,7 +12,7 @@ enum AlarmJudge {
     }
 
     /// These tell of something that has happened, and have no end.
-    private static let incidents = ["failover", "abdicated", "rolled-back", "archive-hold-lost"]
+    private static let incidents = ["failover", "downtime", "abdicated", "rolled-back", "archive-hold-lost"]
 
     static func due(after fault: String) -> Due {
         table.first { $0.faults.contains(fault) }?.due ?? .anything
@@ -26,6 +26,7 @@ enum AlarmJudge {
                 "lose-machine", "stop-machine", "slow-replay",
             ], .alarm(["member-lost"])
         ),
+        (["freeze-all"], .alarm(["downtime", "failover"])),
         (["cut-replication"], .alarm(["not-ready", "cut-off"])),
         (["stop-postgres", "hung-disk"], .alarm(["postgres-hung"])),
         (["full-disk"], .alarm(["wal-space-low", "disk-filling"])),

@@ -54,6 +54,7 @@ struct TruthJudge {
     /// diagnosis, and must be in `diagnoses`.
     private static let effects: Set = [
         "failover", "no-quorum", "no-writes", "writes-stuck", "durability", "member-down", "vacuum-held",
+        "downtime",
     ]
 
     /// For each alarm that diagnoses a fault, the causes that make the diagnosis true.

@@ -27,15 +27,18 @@ public struct TLSChangeCheck: Hashable, Codable, Sendable {
         }
         let given = Dictionary(settings.map { ($0.name, $0.value) }) { $1 }
         let isOn = wanted ?? (TLSFiles(instance).state != nil)
-        if isOn, let value = given["ssl"], !OperatorTLSSettings.isTrue(value) {
-            return "ssl can't be turned off while tls is on. To turn TLS off: `matriarch config set tls=off`"
-        }
         let isPlaceholder = OperatorTLSSettings.isPlaceholder(given["ssl_cert_file"])
-        if isOn, isPlaceholder {
-            return
-                "ssl_cert_file: this is Debian's self-signed placeholder, which no client can verify. Leave "
-                + "out ssl_cert_file and ssl_key_file, and Postgres keeps its current certificate"
+        var mistakes: [String] = []
+        if isOn, let value = given["ssl"], !OperatorTLSSettings.isTrue(value) {
+            mistakes.append(
+                "ssl can't be turned off while tls is on. To turn TLS off: `matriarch config set tls=off`")
         }
+        if isOn, isPlaceholder {
+            mistakes.append(
+                "ssl_cert_file: this is Debian's self-signed placeholder, which no client can verify. Leave "
+                    + "out ssl_cert_file and ssl_key_file, and Postgres keeps its current certificate")
+        }
+        guard mistakes.isEmpty else { return mistakes.joined(separator: "\n") }
         let kept = OperatorTLSSettings.shared(at: instance).filter { !reset.contains($0.key) }
         let own = OperatorTLSSettings(instance, shared: kept.merging(given) { $1 })
         do {

@@ -65,7 +65,14 @@ struct HookProgram: Hashable, Sendable {
             if !exit.isSuccess {
                 outcome.failure = began.elapsed >= timeout ? "timed out and was killed" : "failed: \(exit)"
             }
-        } catch { outcome.failure = "can't be run: \(error)" }
+        } catch {
+            let hint =
+                Files.exists(command)
+                ? "the file must be executable, and its #! line must name an installed program and must not "
+                    + "end with a carriage return"
+                : "hook_command must be the path of a file, without arguments"
+            outcome.failure = "can't be run: \(error) (\(hint))"
+        }
         let fields: Log.Fields =
             [
                 ("hook", command), ("for", call.arguments.joined(separator: " ")),

@@ -41,7 +41,10 @@ extension PostgresInstance {
             // the result reports them as unchecked.
             let names = all.filter { deadline.isPast || hasUnloggedRelations($0) }.map(\.name)
             var tour = DatabaseRotation()
-            return (work + ask(HealthQuery.unlogged, in: names, on: &tour, until: deadline)).map(\.text)
+            let drain =
+                "the switchover waits for that work, so writes may pause for up to drain_timeout longer"
+            return work.map(\.text) + (work.isEmpty ? [] : [drain])
+                + ask(HealthQuery.unlogged, in: names, on: &tour, until: deadline).map(\.text)
         } catch {
             return [
                 "could not check for the long-running work and unlogged tables that a switchover "

@@ -42,9 +42,10 @@ extension Node {
         if let failure = health.writes.failure, failure != WriteProbeState.timeout {
             return "the agent's test write to Postgres failed: \(failure)"
         }
+        // The text has no duration, because an alarm keeps its text while Postgres is suspended.
         let state =
-            health.writes.passed.map { "commits have been blocked for \((now - $0).roughly)" }
-            ?? "the agent's first test write to the primary has not committed yet"
+            health.writes.passed == nil
+            ? "the agent's first test write to the primary has not committed yet" : "commits are blocked"
         if let silentStandbysText { return "\(state): \(silentStandbysText)" }
         guard health.writes.passed != nil else { return state }
         return state
@@ -85,6 +86,7 @@ extension Node {
                 "check the machines of those standbys, and the network between them and \(me)"
             }
         let problem = Problem.alarm(.writesStuck, of: me.name, "\(me): \(cause)", remedy: remedy)
+            .aged(from: writesStalledAt ?? now, to: now)
         // The alarm is delayed while any member is being stopped on purpose. When the whole cluster is shut
         // down, the primary stops last, so its commits may block after its standbys have gone.
         let isPlanned = document?.members.contains { plannedWork(of: $0.id) == .stop } == true

@@ -202,12 +202,18 @@ extension Node {
     private mutating func recordEnd(of raised: AlarmTracker.RaisedAlarm) {
         let (problem, subject) = (raised.problem, raised.problem.member ?? "the cluster")
         alarms.end(problem, in: raft.term)
+        let slot = problem.isOf(.slotLost) || problem.isOf(.slotAtRisk) ? problem.part : nil
         var kind = problem.definition?.endEvent ?? .resolved
-        var text = problem.definition?.endText(subject) ?? "\(problem.key) is over"
+        var text = problem.definition?.endText(problem.member ?? slot ?? subject) ?? "\(problem.key) is over"
         if problem.isShared, problem.member != nil, document?.member(MemberID(subject)) == nil {
             text = "\(subject) was removed"
         } else if problem.isOf(.sourceFails), !view.refusesWrites {
             (kind, text) = (.resolved, "the cluster was promoted, and no longer needs its source cluster")
+        } else if let slot,
+            consumerSlots?.contains(where: { $0.name == slot && $0.invalidation != nil }) == true
+        {
+            text =
+                "the replication slot \(slot) has been invalidated, so the alarm slot-lost replaces this one"
         } else if kind == .readyAgain, alarms.raised.contains(where: { $0.problem.isOf(.notReady) }) {
             (kind, text) = (.resolved, "\(subject) passes the \(problem.part ?? "") readiness check again")
         }

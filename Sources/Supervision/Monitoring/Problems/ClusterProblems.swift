@@ -65,8 +65,12 @@ extension StatusReport {
         let remedy = blockages?.first?.remedy ?? "matriarch explain"
         let voters = members.filter(\.voter)
         if leader == nil, voters.count(where: \.reachable) * 2 <= voters.count {
-            return .alarm(
+            var problem = Problem.alarm(
                 .noQuorum, of: node, "the quorum is lost\(why)", remedy: remedy, after: Self.outageDelay)
+            // The majority was lost when the last of the missing voters fell silent.
+            problem.ageMilliseconds =
+                voters.filter { !$0.reachable }.map { $0.ageMilliseconds ?? 0 }.min() ?? 0
+            return problem
         }
         if let sourceSummary {
             let problem = Problem.alarm(

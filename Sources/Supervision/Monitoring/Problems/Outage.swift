@@ -16,9 +16,10 @@ public struct Outage: Hashable, Codable, Sendable {
         case isLowerBound = "at_least"
     }
 
-    /// The length for a message, to the nearest second, such as "at least 91 s" or "2 h 5 min 7 s".
+    /// The length for a message, in whole seconds, such as "at least 91 s" or "2 h 5 min 7 s".
     var lengthText: String {
-        let seconds = max(1, (milliseconds + 500) / 1000)
+        let seconds = isLowerBound ? milliseconds / 1000 : (milliseconds + 500) / 1000
+        if seconds == 0 { return (isLowerBound ? "at least " : "") + "\(milliseconds) ms" }
         let text =
             seconds < 600
             ? "\(seconds) s"

@@ -29,7 +29,8 @@ public struct ProblemDefinition {
     let ends: AlarmEndCondition
     /// The kind of the event that is recorded when the alarm ends.
     let endEvent: EventKind
-    /// Returns the text of that event. The argument is the name of the affected member, or "the cluster".
+    /// Returns the text of that event. The argument is the name of the affected member or slot, or "the
+    /// cluster".
     let endText: (String) -> String
 
     var raisesAlarm: Bool { scope != .listedOnly }
@@ -90,7 +91,9 @@ struct AlarmEndCondition: Sendable {
     }
 
     static let readinessChecked = Self { node, alarm, status in
-        whenNotFound.isMet(node, alarm, status) && node.hasCheckedReadiness
+        // An agent checks its configuration as soon as it has started, so that check needs no settling time.
+        (alarm.problem.part == ReadinessCheck.settings.rawValue || whenNotFound.isMet(node, alarm, status))
+            && node.hasCheckedReadiness
     }
 
     /// The health probes work, and a new agent has watched Postgres for long enough to notice a hang.

@@ -238,12 +238,17 @@ public enum ProblemKind: String, CaseIterable, Sendable {
             ProblemDefinition(
                 topic: "slots", causes: [], scope: .primary, begins: .whenFound,
                 ends: .when { $0.consumerSlots != nil },
-                endEvent: .resolved, endText: { _ in "the primary no longer has the invalidated slot" })
+                endEvent: .resolved,
+                endText: {
+                    "the primary no longer has the invalidated slot \($0). If you still need its consumer, "
+                        + "give it a new slot and a full copy of the data"
+                })
         case .slotAtRisk:
             ProblemDefinition(
                 topic: "slots", causes: [], scope: .primary, begins: .whenFound,
                 ends: .when { $0.consumerSlots != nil },
-                endEvent: .resolved, endText: clearedText)
+                endEvent: .resolved,
+                endText: { "the replication slot \($0) is no longer near its limit, or no longer exists" })
         case .hookFails:
             ProblemDefinition(
                 topic: "hook", causes: [], scope: .ordinary, begins: .whenFound, ends: .whenNotFound,

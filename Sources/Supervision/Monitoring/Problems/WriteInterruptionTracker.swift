@@ -49,7 +49,7 @@ struct WriteInterruptionTracker: Sendable {
     /// For how long this agent was frozen, if the freeze began while writes still worked and the agent has
     /// not seen them work since. It is zero in all other cases.
     var unwatchedTime: Duration {
-        guard let pause, let seen, seen <= pause.lowerBound,
+        guard let pause, let seen, seen < pause.upperBound,
             pause.lowerBound - seen <= WriteProbeState.validity
         else { return .zero }
         return pause.upperBound - pause.lowerBound

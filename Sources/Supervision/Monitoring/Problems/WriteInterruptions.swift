@@ -16,9 +16,8 @@ extension Node {
         guard let passed = health.writes.passed ?? leadership?.primary.openedAt,
             health.writes.hasFailed || now - passed > WriteInterruptionTracker.halfPollInterval * 3
         else { return nil }
-        // Writes really stopped up to a second after `passed`. The earlier time is used because clients also
-        // need a moment to resume after the stall.
-        return passed
+        // The writes stopped at some time between the last successful test write and the next one.
+        return passed + WriteInterruptionTracker.halfPollInterval
     }
 
     /// The time since this member last saw writes work, in milliseconds, for its status report. It is nil
@@ -33,16 +32,20 @@ extension Node {
     /// handles each event, because handling the event may make the primary stop accepting writes.
     mutating func noteWrites() {
         if now - nextWake > Node.frozenAfter { interruptions.paused(nextWake..<now) }
-        if isPrimaryOnRecord, wantsWriteProbe { interruptions.ownWritesWorked(at: writesStalledAt ?? now) }
+        // A restarted agent also probes a primary that it has just woken, and that clients can't reach yet.
+        let isServing = wantsWriteProbe && (isOpen || fence.wokeAt == nil)
+        if isPrimaryOnRecord, isServing { interruptions.ownWritesWorked(at: writesStalledAt ?? now) }
         if view.refusesWrites || view.upgrade?.phase.holdsClients == true { interruptions.heldOnPurpose() }
     }
 
     /// Records the result of a test write. A successful one ends the current interruption, if there is one.
     mutating func writeProbed(began: Instant?, error: String?) {
-        let failure = health.writes.failure
-        let outage = began == nil || !isOpen ? nil : outageEndingNow
+        if began != nil, isOpen { noteCommit() }
         health.writes.probed(began: began, error: error)
-        guard began != nil, isOpen else { return }
+    }
+
+    private mutating func noteCommit() {
+        let (failure, outage) = (health.writes.failure, outageEndingNow)
         if let outage {
             let isError = failure != nil && failure != WriteProbeState.timeout
             let what = isError ? "the agent's test writes failed" : "writes were interrupted"
@@ -52,6 +55,7 @@ extension Node {
             (event.outage, event.cause) = (outage, interruptions.takeover?.opening.cause)
             emit(.record(event))
             raiseFailover("after \(outage.lengthText) of downtime")
+            raiseDowntime(outage)
         }
         interruptions.committed(ending: outage, in: raft.term, at: now)
     }
@@ -67,7 +71,8 @@ extension Node {
         }
         // If only the agent was frozen, clients may have committed all along. So only the time that the
         // agent has watched can prove an interruption.
-        guard now - start - interruptions.unwatchedTime > WriteProbeState.validity else { return nil }
+        let sinceLastProbe = now - start + WriteInterruptionTracker.halfPollInterval
+        guard sinceLastProbe - interruptions.unwatchedTime > WriteProbeState.validity else { return nil }
         return Outage(milliseconds: length, isLowerBound: false, reason: interruptions.account?.reason)
     }
 
@@ -77,6 +82,11 @@ extension Node {
         if let ran = fence.report?.ranUntil, isPrimaryOnRecord { interruptions.primaryRan(until: ran) }
         if let account = interruptions.account, account.reason == nil, let reason = reasonWritesStopped {
             interruptions.ownWritesStopped(because: reason)
+        }
+        // A restarted agent may have made its first test write just before it opened a woken primary.
+        if isOpen, interruptions.takeover != nil, let woke = fence.wokeAt, health.writes.passed ?? woke > woke
+        {
+            noteCommit()
         }
         guard let takeover = interruptions.takeover else { return }
         if !isOpen || now - takeover.opening.at >= Node.firstCommitTime {
@@ -204,8 +214,25 @@ extension Node {
         var event = newEvent(
             .failover, .alarm,
             "\(what) \(outcome): \(opening.outage?.reason ?? why)" + Problem.remedyMark
-                + "find the cause in `matriarch events`, and in the journal on \(former)")
+                + "find the cause in `matriarch events`, and in `journalctl -u 'matriarch*'` on "
+                + "\(former)")
         event.alarm = Problem.Key(kind: event.kind, member: former.name)
+        emit(.record(event))
+    }
+
+    /// Raises the alarm `downtime` if the same primary continues after its lease expired, and no other alarm
+    /// has reported the interruption. That happens when this agent was frozen too.
+    private mutating func raiseDowntime(_ outage: Outage) {
+        guard let opening = interruptions.takeover?.opening, opening.cause == .returned, fence.wokeAt != nil,
+            outage.milliseconds > WriteProbeState.validity.milliseconds, let reason = outage.reason,
+            !wasShutDown(me), !alarms.raised.contains(where: { $0.problem.isOf(.writesStuck) })
+        else { return }
+        var event = newEvent(
+            .downtime, .alarm,
+            "\(me) is the primary again after \(outage.lengthText) of downtime: \(reason)"
+                + Problem.remedyMark
+                + "find what stalled the machines or the network")
+        event.alarm = Problem.Key(kind: event.kind, member: me.name)
         emit(.record(event))
     }
 
