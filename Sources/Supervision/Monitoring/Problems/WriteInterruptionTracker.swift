@@ -34,6 +34,8 @@ struct WriteInterruptionTracker: Sendable {
     /// Set if the cluster's last known writes were those of this member's own primary; nil otherwise.
     private(set) var account: LastWriteAccount?
     private(set) var takeover: Takeover?
+    /// The time of the first test write that completed before the local primary's opening was recorded.
+    private(set) var earlyCommit: Instant?
     /// The recent interruptions, oldest first, each with the time at which this agent learned of its end.
     private var records: [(record: RecordedOutage, at: Instant)] = []
     /// Whether writes were blocked on purpose at some time after `last`. This happens while the cluster is a
@@ -83,12 +85,14 @@ struct WriteInterruptionTracker: Sendable {
 
     mutating func failoverWasRaised() { takeover?.needsAlarm = false }
     mutating func closed() { takeover = nil }
+    mutating func committedBeforeOpening(at now: Instant) { earlyCommit = earlyCommit ?? now }
 
     /// Records a commit of the local primary.
     ///
     /// - Parameter outage: The interruption that the commit has ended, or nil if there was none.
     mutating func committed(ending outage: Outage?, in term: Term, at now: Instant) {
         (seen, ranUnwatchedUntil, takeover, account) = (now, nil, nil, LastWriteAccount())
+        earlyCommit = nil
         guard var outage else { return }
         outage.reason = nil
         let number = (records.last?.record.number ?? 0) &+ 1

@@ -32,7 +32,7 @@ extension Node {
     /// handles each event, because handling the event may make the primary stop accepting writes.
     mutating func noteWrites() {
         if now - nextWake > Node.frozenAfter { interruptions.paused(nextWake..<now) }
-        // A restarted agent also probes a primary that it has just woken, and that clients can't reach yet.
+        // Waking a suspended primary does not end the interruption. Only a commit does.
         let isServing = wantsWriteProbe && (isOpen || fence.wokeAt == nil)
         if isPrimaryOnRecord, isServing { interruptions.ownWritesWorked(at: writesStalledAt ?? now) }
         if view.refusesWrites || view.upgrade?.phase.holdsClients == true { interruptions.heldOnPurpose() }
@@ -40,12 +40,14 @@ extension Node {
 
     /// Records the result of a test write. A successful one ends the current interruption, if there is one.
     mutating func writeProbed(began: Instant?, error: String?) {
-        if began != nil, isOpen { noteCommit() }
+        if began != nil {
+            if isOpen { noteCommit(at: now) } else { interruptions.committedBeforeOpening(at: now) }
+        }
         health.writes.probed(began: began, error: error)
     }
 
-    private mutating func noteCommit() {
-        let (failure, outage) = (health.writes.failure, outageEndingNow)
+    private mutating func noteCommit(at instant: Instant) {
+        let (failure, outage) = (health.writes.failure, outage(endingAt: instant))
         if let outage {
             let isError = failure != nil && failure != WriteProbeState.timeout
             let what = isError ? "the agent's test writes failed" : "writes were interrupted"
@@ -60,10 +62,10 @@ extension Node {
         interruptions.committed(ending: outage, in: raft.term, at: now)
     }
 
-    /// The interruption that a commit at this moment would end; nil if writes were not interrupted.
-    private var outageEndingNow: Outage? {
+    /// Returns the interruption that a commit at `end` has ended, or nil if writes were not interrupted.
+    private func outage(endingAt end: Instant) -> Outage? {
         guard let start = writesStalledAt else { return nil }
-        let length = (now - start).milliseconds
+        let length = (end - start).milliseconds
         if let takeover = interruptions.takeover {
             return Outage(
                 milliseconds: length, isLowerBound: takeover.isLowerBound,
@@ -83,10 +85,11 @@ extension Node {
         if let account = interruptions.account, account.reason == nil, let reason = reasonWritesStopped {
             interruptions.ownWritesStopped(because: reason)
         }
-        // A restarted agent may have made its first test write just before it opened a woken primary.
-        if isOpen, interruptions.takeover != nil, let woke = fence.wokeAt, health.writes.passed ?? woke > woke
+        // A restarted agent lets clients use a woken primary even before it records the opening.
+        if isOpen, interruptions.takeover?.opening.cause == .returned, let commit = interruptions.earlyCommit,
+            commit >= fence.wokeAt ?? now
         {
-            noteCommit()
+            noteCommit(at: commit)
         }
         guard let takeover = interruptions.takeover else { return }
         if !isOpen || now - takeover.opening.at >= Node.firstCommitTime {
