@@ -242,17 +242,21 @@ import Testing
         #expect(cluster.violation == nil)
     }
 
-    @Test func doctorNamesALeaseThatFits() throws {
+    @Test func doctorNamesALeaseThatFitsOnceRenewalsAreSlowRepeatedly() throws {
         let scene = try Scene()
         #expect(scene.primary.agent.node?.leaseFinding?.severity == .ok)
         scene.bear(.network, for: .seconds(3))
         let node = try #require(scene.primary.agent.node)
-        #expect(node.leaseFinding?.remedy?.hasSuffix("config set lease_duration=8s") == true)
+        #expect(node.leaseFinding?.severity == .warning)
+        #expect(node.leaseFinding?.remedy?.contains("lease_duration") == false)
         let gaps = node.renewalGaps
         let above = zip(gaps.bounds, gaps.counts).filter { [1, 3, 4].contains($0.0) }.map {
             gaps.count - $0.1
         }
         #expect(above == [1, 1, 0])
+        for _ in 2...3 { scene.bear(.network, for: .seconds(3)) }
+        let remedy = scene.primary.agent.node?.leaseFinding?.remedy
+        #expect(remedy?.hasSuffix("config set lease_duration=8s") == true)
         var change = SettingsChange()
         change.leaseMilliseconds = 8000
         scene.cluster.ask(.configure(change), of: scene.primary.id)

@@ -32,14 +32,15 @@ extension RealPostgres {
                     .filter { $0.1 == member }.map { String($0.3) }
                     // The command may come in the middle of the failover.
                     .filter { $0 != "refused" }
+                    // The alarm comes with the first commit, which may be before or after a standby follows.
+                    .filter { $0 != "failover" }
                 return Array(kinds[(kinds.lastIndex(of: "elected") ?? 0)...].prefix { $0 != "followed" })
             }
             let page = try SourceTree.read(SourceTree.root + "/docs/internals/failover.md")
             let events = try primary.command("events", "--all").output
             let told = steps(of: "pg2", in: page)
-            #expect(
-                told.last == "open" && steps(of: primary.name, in: events) == told + ["failover"], "\(events)"
-            )
+            #expect(told.last == "open" && steps(of: primary.name, in: events) == told, "\(events)")
+            #expect(events.contains(#/(?s)  open: .*  failover: \w+ took over from/#), "\(events)")
         }
 
         @Test("A standby's machine is lost: writes do not even pause")

@@ -59,8 +59,8 @@ extension RealPostgres {
                 #expect(primary.log().contains("event=woken"))
                 #expect(
                     try primary.get("/metrics").body.contains("matriarch_lease_renewal_gap_seconds_bucket"))
-                #expect(
-                    try primary.command("doctor", within: Arena.timeout).output.contains("lease_duration="))
+                let doctor = try primary.command("doctor", within: Arena.timeout).output
+                #expect(doctor.contains(", lease: ") && !doctor.contains("lease_duration="), "\(doctor)")
 
                 let session = try Session(primary.database, within: Arena.timeout)
                 let mark = primary.directory + "/ran"
