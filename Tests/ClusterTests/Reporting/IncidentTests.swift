@@ -104,11 +104,47 @@ extension RealPostgres {
 
             try node.order("config", "set", "work_mem=16MB", "app.token=sesame")
             try cluster.machine.write("", to: file)
+            let asked = try node.commandAtTerminal(["config", "apply", file])
+            #expect(asked.status == 1 && asked.output.contains("Type yes"), "\(asked)")
+            #expect(try node.order("config", "export").output.contains("16MB"))
             let applied = try node.order("config", "apply", file)
             #expect(applied.error.contains("warning: the file is empty"), "\(applied)")
             let events = try node.order("events").output
             #expect(events.contains("work_mem: '16MB' → not set") && !events.contains("sesame"), "\(events)")
             #expect(try node.command("doctor").output.contains("takes no backups"))
+        }
+
+        @Test(
+            "When archiving hangs, the error of an earlier incident is not given as the cause", .tags(.slow))
+        func archiveError() throws {
+            let (cluster, node) = try single()
+            defer { _ = try? cluster.destroy() }
+            let mode = cluster.directory + "/shared/archive-mode"
+            try cluster.machine.write("", to: mode)
+            try cluster.wrapPgBackRest(
+                cluster.machine.pgBackRest,
+                in: """
+                    case "$*" in *"archive-push pg_wal"*)
+                        grep -q refuse \(mode) && { echo "ERROR: [103]: the key was revoked"; exit 103; }
+                        while grep -q hang \(mode); do sleep 0.2; done
+                    esac
+                    """)
+            try cluster.start()
+            try cluster.untilCheckPasses()
+            let configure = ["backup", "configure", "--repository", cluster.directory + "/shared/repository"]
+            try node.demand(configure, within: Arena.timeout)
+            try cluster.machine.write("refuse", to: mode)
+            _ = try node.value("create table t ()", "select pg_switch_wal()")
+            try cluster.until("the error is shown", within: Arena.timeout) {
+                try node.command("status").output.contains("revoked")
+            }
+            try cluster.machine.write("", to: mode)
+            try node.demand(configure, within: Arena.timeout)
+            try cluster.machine.write("hang", to: mode)
+            let hung = try node.command(configure, within: .seconds(180))
+            try cluster.machine.write("", to: mode)
+            #expect(
+                hung.error.contains("no WAL segment reached") && !hung.error.contains("revoked"), "\(hung)")
         }
 
         @Test("A switchover names the index build that it cuts, and doctor the invalid index", .tags(.slow))

@@ -151,6 +151,11 @@ import Testing
                 try a.configure(.at(.offered))
                 let root = try a.file("root", ClusterCertificateAuthority(key: "first").certificate())
                 #expect(a.loginFailure(as: "localhost", root: root) == nil)
+                try a.sql("alter system set ssl_cert_file = '\(room)/ssl-cert-snakeoil.pem'")
+                try a.sql("alter system set ssl_key_file = '\(room)/db.key'")
+                try a.configure(.at(.offered))
+                #expect(a.loginFailure(as: "localhost", root: root) == nil)
+                for name in ["ssl_cert_file", "ssl_key_file"] { try a.sql("alter system reset \(name)") }
                 _ = try a.file("data/conf.d/tls.conf", " SSL_Cert_File = 'it''s.crt' # mine\r\n")
                 try a.configure(.at(.offered))
                 #expect(a.loginFailure(as: "db", root: room + "/ca.crt") == nil)
