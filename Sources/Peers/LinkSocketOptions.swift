@@ -16,6 +16,14 @@ enum LinkSocketOptions {
     /// in the kernel's buffer cannot.
     static let unsentBytes: Int32 = 32 * 1024
 
+    /// The largest TCP segment on a link. Packets of this size pass through any common tunnel, so the agents
+    /// can still agree on what to do when the network drops large packets. See `PacketSizeProbe`.
+    static let segmentBytes: Int32 = 960
+
+    static func connect(to address: SocketAddress) throws(SystemError) -> Int32 {
+        try Sockets.connect(to: address, segmentBytes: segmentBytes)
+    }
+
     static func prepare(_ socket: Int32, _ limits: PeerLimits) throws(SystemError) {
         try Sockets.set(socket, SOL_SOCKET, SO_KEEPALIVE, 1)
         try Sockets.set(socket, Int32(IPPROTO_TCP), keepIdle, idleSeconds)

@@ -129,7 +129,7 @@ extension PeerNetwork {
         dialer.offersFormer = former != nil
         dialer.lastAttempt = BootClock.now()
         do {
-            let socket = try Sockets.connect(to: address)
+            let socket = try LinkSocketOptions.connect(to: address)
             let link = begin(
                 socket, direction: .outgoing(dialer.endpoint), remote: "\(address)", isConnected: false,
                 context: former == nil ? nil : formerTLS)

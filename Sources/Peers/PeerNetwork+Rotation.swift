@@ -45,7 +45,7 @@ extension PeerNetwork {
             !ring.accepts(secret, from: peer) || !ring.behind.contains(local.nodeName),
             let address = dialer.dialled
         else { return }
-        guard let socket = try? Sockets.connect(to: address),
+        guard let socket = try? LinkSocketOptions.connect(to: address),
             let successor = begin(socket, direction: link.direction, remote: link.remote, isConnected: false)
         else { return replaceLater(dialer) }
         dialer.successor = successor

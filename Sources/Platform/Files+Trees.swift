@@ -20,13 +20,15 @@ extension Files {
     /// If `path` is a symbolic link and the directory of its target is writable, the target is replaced and
     /// the link is kept. Otherwise the link is replaced by a regular file.
     public static func rewrite(_ path: String, _ bytes: [UInt8]) throws(SystemError) {
-        var file = path
-        if let resolved = realpath(path, nil) {
-            defer { free(resolved) }
-            let behind = String(cString: resolved)
-            if access(directory(of: behind), W_OK) == 0 { file = behind }
-        }
+        let file = resolved(path).flatMap { access(directory(of: $0), W_OK) == 0 ? $0 : nil } ?? path
         try replaceDurably(file, bytes, mode: try mode(of: path) | 0o600)
+    }
+
+    /// Returns the absolute path without symbolic links, or nil if the file does not exist.
+    public static func resolved(_ path: String) -> String? {
+        guard let resolved = realpath(path, nil) else { return nil }
+        defer { free(resolved) }
+        return String(cString: resolved)
     }
 
     /// Replaces a small file atomically, so that readers see either the old or the new content. The change is

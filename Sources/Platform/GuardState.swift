@@ -55,6 +55,9 @@ public struct GuardState: Hashable, Sendable {
     /// The time until which Postgres was able to run under the lease that has expired. It is nil if no lease
     /// has expired, and from a guard before release 0.6.
     public let ranUntil: Instant?
+    /// Whether the guard's stderr, which Postgres inherits, has no room for more output. A guard before
+    /// release 0.6 does not report this flag.
+    public let isLogFull: Bool
 
     /// Parses the guard's state from text of the form "mode=… epoch=… …". Returns nil if the text is
     /// malformed. Unknown keys are ignored, because a newer guard may add keys.
@@ -87,6 +90,7 @@ public struct GuardState: Hashable, Sendable {
         let end = values["suspend"].flatMap { Int64($0) } ?? 0
         suspensionEnd = end == 0 ? nil : Deadline(nanoseconds: end)
         isSuspended = values["suspended"] == "1"
+        isLogFull = values["logfull"] == "1"
         ranUntil = values["ran"].flatMap { Int64($0) }.flatMap { $0 == 0 ? nil : Instant(nanoseconds: $0) }
     }
 

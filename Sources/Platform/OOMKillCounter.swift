@@ -7,6 +7,13 @@ public enum OOMKillCounter {
         return kills(in: text)
     }
 
+    /// Returns a sentence that says how many processes the OOM killer has terminated since `kills` had the
+    /// value `before`, or nil if it has terminated none.
+    public static func describeKills(since before: UInt64?) -> String? {
+        guard let before, let now = kills, now > before else { return nil }
+        return "meanwhile the kernel's OOM killer terminated \(now - before) of this machine's processes"
+    }
+
     static func kills(in vmstat: String) -> UInt64? {
         let line = vmstat.split(separator: "\n").first { $0.hasPrefix("oom_kill ") }
         return line?.split(separator: " ").last.flatMap { UInt64($0) }

@@ -164,3 +164,12 @@ public enum ProcessTable {
         }
     }
 }
+
+extension ProcessTable {
+    /// Returns the number that follows the word `name` in the process's `file` in /proc, or nil if it can't
+    /// be read.
+    public static func counter(_ name: Substring, in file: String, of pid: Int32) -> UInt64? {
+        let words = (try? Files.readText("/proc/\(pid)/\(file)"))?.split(whereSeparator: \.isWhitespace)
+        return words?.drop { $0 != name }.dropFirst().first.flatMap { UInt64($0) }
+    }
+}

@@ -56,11 +56,14 @@ public enum Sockets {
     /// attempt has finished, and `connectionError` then returns the result.
     ///
     /// - Parameter source: The local address to connect from, or nil to let the kernel choose.
+    /// - Parameter segmentBytes: The largest TCP segment in both directions, or nil to let the kernel choose.
     public static func connect(
-        to address: SocketAddress, kind: Kind = .stream, from source: SocketAddress? = nil
+        to address: SocketAddress, kind: Kind = .stream, from source: SocketAddress? = nil,
+        segmentBytes: Int32? = nil
     ) throws(SystemError) -> Int32 {
         let fd = try make(address, kind)
         try closingOnFailure(fd) { () throws(SystemError) in
+            if let segmentBytes { try set(fd, Int32(IPPROTO_TCP), TCP_MAXSEG, segmentBytes) }
             if let source {
                 try set(fd, Int32(IPPROTO_IP), bindAddressNoPort, 1)
                 try system("bind", "\(source)") { source.withSockaddr { bind(fd, $0, $1) } }

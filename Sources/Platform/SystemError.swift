@@ -28,6 +28,10 @@ public struct SystemError: Error, Hashable, Sendable, CustomStringConvertible {
         }
     }
 
+    /// Whether the call failed because this process or the machine has run out of descriptors or memory. Such
+    /// an error says nothing about the object of the call.
+    public var isShortage: Bool { [EMFILE, ENFILE, ENOMEM, ENOBUFS].contains(code) }
+
     public var description: String {
         detail.isEmpty ? "\(call): \(reason)" : "\(call): \(reason): \(detail)"
     }

@@ -40,6 +40,9 @@ public struct Node: Sendable {
     var peers: PeerTable
     var health = PostgresHealthState()
     var space = DiskSpaceTracker()
+    var shortages = ShortageTracker()
+    var crashes = CrashHistory()
+    var paths = PathTracker()
     var readiness = ReadinessState()
     var partner = PartnerSiteMonitor()
 
@@ -222,6 +225,9 @@ public struct Node: Sendable {
         case .readinessReported(let report):
             if suspendedUntil == nil { readiness.reported(report) }
             alarms.hurry()
+        case .ranShort(let shortage): shortages.observed(shortage, at: now)
+        case .crashed(let crash): crashes.record(crash)
+        case .pathsChecked(let checks): paths.checked(checks, at: now)
         case .postgresFinished(let job, let outcome): orderFinished(job, outcome)
         case .postgresProgress(let job, let text, let isWaiting):
             orderProgressed(job, text, isWaiting: isWaiting)
@@ -438,6 +444,7 @@ public struct Node: Sendable {
     }
 
     private mutating func guardLost() {
+        if fence.report != nil { crashes.record(Crash(of: .guardProcess, at: now)) }
         fence.lost(at: now)
         postgres.guardChanged(isAlive: nil)
         stepRaft(.guardChanged(.unknown))
@@ -449,6 +456,7 @@ public struct Node: Sendable {
 
     private mutating func postgresDied(_ report: GuardReport, wasSeenAlive: Bool) {
         postgres.died()
+        crashes.postgresExited(report, at: now)
         replay = ReplayRateEstimator()
         fence.postgresIsGone()
         slots.postgresDied()
@@ -469,6 +477,7 @@ public struct Node: Sendable {
     mutating func postgresReported(_ report: PostgresReport) {
         guard !isOfSuspension(report), postgres.reported(report) else { return }
         interruptions.polled(report)
+        crashes.polled(report)
         replay.observe(report, limit: document?.maximumReplayTime)
         // Somebody changed a setting that the agent manages. Forgetting the applied configuration makes
         // the rules configure Postgres again.

@@ -39,8 +39,8 @@ extension RulePhase {
         RulePhase(
             "replace a primary that is stuck", assumes: [.notSuspended],
             [
-                .hungFence, .abandonRecovery, .abandonOrphans, .halfStopped, .switchoverKill, .doomedRelease,
-                .unprovenDeath, .unwrittenRelease, .unwrittenHandover,
+                .hungFence, .impairedFence, .abandonRecovery, .abandonOrphans, .halfStopped, .switchoverKill,
+                .doomedRelease, .unprovenDeath, .unwrittenRelease, .impairedRelease, .unwrittenHandover,
             ]),
         RulePhase(
             "wait for work in progress",
@@ -110,9 +110,9 @@ extension RulePhase {
         RulePhase(
             "prepare a switchover",
             [
-                .switchoverOvertaken, .switchoverLostTarget, .finishVoters, .switchoverCheckpoint,
-                .switchoverAwaitCheckpoint, .switchoverListSlots, .switchoverWouldLoseSlots, .lendVote,
-                .switchoverAwaitTarget,
+                .switchoverOvertaken, .switchoverLostTarget, .finishVoters, .switchoverSkipCheckpoint,
+                .switchoverCheckpoint, .switchoverAwaitCheckpoint, .switchoverListSlots,
+                .switchoverWouldLoseSlots, .lendVote, .switchoverAwaitTarget,
             ]),
         RulePhase(
             "drain the sessions before a switchover or restart",
@@ -128,7 +128,8 @@ extension RulePhase {
                 .retireInstance, .shrinkVoters, .removeMember, .admit, .redescribe, .removeDead, .changeLease,
                 .growVoters, .changeRelays, .changeCascades, .repairSlots, .recordFormerSource,
                 .enforceAddresses, .noteAliases, .endAliases, .beginAliases, .noteCertificates, .stepTLS,
-                .retireKeys, .retirePasswords, .tendUpgrade, .tendArchive, .leaveUnready, .primary,
+                .retireKeys, .retirePasswords, .tendUpgrade, .tendArchive, .leaveUnready,
+                .impairedSwitchover, .primary,
             ]),
     ]
 

@@ -3,6 +3,8 @@
 #define _GNU_SOURCE
 #include "connections.h"
 
+#include "log.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -26,10 +28,11 @@ static int describe(const struct guard *guard, char *text, size_t size) {
     bool is_expired = guard->lease.epoch == 0 || guard->lease.suspended;
     return snprintf(text, size,
         "mode=%s epoch=%" PRIu64 " deadline=%" PRId64 " disarmed=%" PRIu64 " postmaster=%d start=%" PRIu64
-        " exit=%s killed=%" PRId64 " ending=%s doomed=%d suspend=%" PRId64 " suspended=%d ran=%" PRId64,
+        " exit=%s killed=%" PRId64 " ending=%s doomed=%d suspend=%" PRId64 " suspended=%d ran=%" PRId64
+        " logfull=%d",
         mode, guard->lease.epoch, guard->lease.deadline, guard->lease.disarmed, postgres->pid,
         postgres->start_ticks, exited, postgres->killed_at, endings[postgres->ending], postgres->doomed,
-        suspension_end(guard), guard->lease.suspended, is_expired ? guard->ran_until : 0);
+        suspension_end(guard), guard->lease.suspended, is_expired ? guard->ran_until : 0, log_is_full());
 }
 
 /// Sends one packet without blocking. Returns false if that fails, for example because the client has stopped

@@ -8,6 +8,11 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+bool log_is_full(void) {
+    struct pollfd ready = {.fd = STDERR_FILENO, .events = POLLOUT};
+    return poll(&ready, 1, 0) != 1;
+}
+
 void say(int priority, const char *format, ...) {
     char line[512];
     int used = getenv("JOURNAL_STREAM") ? snprintf(line, sizeof line, "<%d>", priority) : 0;
@@ -20,6 +25,5 @@ void say(int priority, const char *format, ...) {
     line[used] = '\n';
     // The line is dropped if stderr is not ready, because a blocked write would keep the guard from killing
     // Postgres on time.
-    struct pollfd ready = {.fd = STDERR_FILENO, .events = POLLOUT};
-    if (poll(&ready, 1, 0) == 1 && write(STDERR_FILENO, line, (size_t)used + 1) < 0) return;
+    if (!log_is_full() && write(STDERR_FILENO, line, (size_t)used + 1) < 0) return;
 }

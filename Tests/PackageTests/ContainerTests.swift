@@ -42,10 +42,26 @@ struct ContainerTests {
             ask("create table if not exists t(); select pg_postmaster_start_time()")?.hasSuffix(began ?? "-")
                 == true
         }
+        try expectShortagesToBeNamed(first, variables)
+        #expect(ask("select pg_postmaster_start_time()") == began)
         try Tool.run(["kill", "-TERM", first])
         let exit = process.wait(until: .after(.seconds(120)))
         let log = readText(claim.directory + "/log") ?? ""
         #expect(exit == .status(0), "\(log.suffix(3000))")
+    }
+
+    private func expectShortagesToBeNamed(_ first: String, _ variables: [String]) throws {
+        let shell = ["nsenter", "-t", first, "-m", "-p", "-r", "env"] + variables + ["bash", "-ec"]
+        let loop = ShellShortage(
+            resource: .agentMemory, begin: "for i in 1 2; do pkill -KILL -x matriarchd; sleep 3; done",
+            end: "true")
+        for shortage in ShellShortage.local + [loop] {
+            try Tool.run(shell + [shortage.begin])
+            waitUntil("\(shortage.resource) is named", within: .seconds(60), every: .seconds(1)) {
+                (try? Tool.attempt(shell + [shortage.isNamed(on: "first")]).status) == 0
+            }
+            try Tool.run(shell + [shortage.end])
+        }
     }
 
     /// What `docker run` is told.

@@ -30,6 +30,12 @@ struct RulePrecedence: Sendable {
         .init(.wake, before: .suspended, otherwise: "a confirmed primary stays suspended"),
         .init(.hungFence, before: .primary, otherwise: "a hung primary keeps its role"),
         .init(
+            .impairedFence, before: .postgresUnknown, otherwise: "a crashing agent dies before it acts"),
+        .init(.impairedSwitchover, before: .primary, otherwise: "the cluster stays read-only"),
+        .init(
+            .switchoverSkipCheckpoint, before: .switchoverAwaitCheckpoint,
+            otherwise: "a switchover waits for a checkpoint that can't finish"),
+        .init(
             .callOffCopy, before: .orderRunning, otherwise: "a clone of a former primary is never cancelled"),
         .init(
             .recordOnItsWay, before: .clone,

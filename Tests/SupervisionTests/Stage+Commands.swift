@@ -15,6 +15,7 @@ extension Stage {
         case "postgres": try report(command)
         case "write": probe(command)
         case "health": try tellHealth(command)
+        case "short", "crashed", "paths": try tellResources(command)
         case "proofs": feed(.readinessReported(Words(command).proofs(at: now)))
         case "done": try finish(command)
         case "progress": feed(.postgresProgress(orders.first?.job ?? 0, spaced(command.words[0])))
@@ -179,6 +180,7 @@ extension Stage {
             connectionSilence: try command["session"].map(words.duration) ?? .zero,
             storageSilence: try command["disk"].map(words.duration) ?? .zero,
             storageError: command["error"].map(spaced), advice: command["advice"].map(spaced))
+        report.logSilence = try command["log"].map(words.duration) ?? .zero
         report.syncMilliseconds = try words.optional("sync-ms")
         report.walFreeBytes = try words.optional("free").map { (megabytes: UInt64) in megabytes << 20 }
         report.disk = try words.optional("full").map { (percent: UInt64) in
@@ -226,7 +228,7 @@ extension Stage {
         var outcome = PostgresOutcome(result: result, report: postgres, slots: try Words(command).slots())
         (outcome.archive, outcome.hasLostHold) = (archiveOutcome(command), command.has("hold-lost"))
         outcome.source = try Words(command).sourceView().map { compared($0, for: order) }
-        outcome.diskSurvey = command["survey"].map(spaced)
+        outcome.diskSurvey = command["survey"].map { DiskSurvey(spaced($0), isMostlyLog: command.has("log")) }
         outcome.idleSessions = try Words(command).optional("idle") ?? 0
         outcome.freeSlots =
             try Words(command).optional("free-slots").map { [FreeConnectionSlots(count: $0)] } ?? []

@@ -42,6 +42,8 @@ import Testing
 ///   `done source=3:0/500` ends a question to the partner
 /// - `copy b address=10.0.9.b [no-original]` a message of another agent with b's name; `refused-as-copy b
 ///   [original=]` is b's verdict about this agent, and `namesake [dialled]` a greeting under its own name
+/// - `short descriptors [silent]`, `crashed agent`, `paths [lost=b,c] [passed=b]`; a peer's checks are
+///   `peer b answers paths [lost=a] [passed=c]`
 /// - `hung-write` begins a write of the data record that never ends; `reason` is what the peers are told
 final class Stage {
     let recorder = Recorder()

@@ -379,6 +379,7 @@ struct Words {
         report.syncMilliseconds = try optional("sync-ms")
         report.replayed = try command["replayed"].map(position)?.lsn
         report.diskPercent = try optional("full")
+        report.paths = command.has("paths") ? command.pathChecks : nil
         report.isProgressing = command.has("progressing") ? true : nil
         report.holdsReplacedData = command.has("holds-replaced") ? true : nil
         report.notReady =

@@ -85,11 +85,12 @@ public final class ClusterNode: Sendable {
     }
 
     /// The words before a command line that put the own disk in its place for it, and the files `hosts` and
-    /// `resolv.conf` if the node's directory has them.
+    /// `resolv.conf` and the directory for shared memory if the node's directory has them.
     private var withVolume: [String] {
         let files = ["hosts", "resolv.conf"].map { ("\(directory)/\($0)", "/etc/\($0)") }
         let mounts =
-            (installation.volume.map { [(ownVolume, $0)] } ?? []) + files.filter { Files.exists($0.0) }
+            (installation.volume.map { [(ownVolume, $0)] } ?? [])
+            + (files + [(ownSharedMemory, "/dev/shm")]).filter { Files.exists($0.0) }
         if mounts.isEmpty { return [] }
         let script = "mount --bind \"$0\" \"$1\" && shift && exec \"$@\""
         return ["unshare", "--mount"] + mounts.flatMap { ["sh", "-c", script, $0.0, $0.1] }
@@ -130,7 +131,7 @@ public final class ClusterNode: Sendable {
             place.prefix + withVolume + machine.asPostgres
             + [programs["matriarchd"], "--config", configurationPath]
         lastStart.withLock { $0 = .current }
-        let log = open(logPath, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0o644)
+        let log = open(try outputPath(), O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0o644)
         if log < 0 { throw LabError("open \(logPath): \(errorText())") }
         defer { close(log) }
         try Registry.whileOpen {

@@ -19,6 +19,8 @@ public final class Network: Sendable {
         case some
         /// Only what goes to or from port 5433 (replication, and relays on other nodes).
         case replication
+        /// Packets of more than 1400 bytes, both ways and without an ICMP message: a wrong MTU.
+        case large
         /// Our own view too: a machine without power, which sends no reset to anyone.
         case powerless
     }
@@ -103,6 +105,10 @@ public final class Network: Sendable {
     public func cut(_ port: Port, _ what: Cut) throws {
         // A loss of power covers every earlier cut, and healing would let its retransmissions through.
         if what != .powerless { try heal(port) }
+        // Otherwise the filter would see many small TCP segments as one large packet.
+        for other in ports where what == .large {
+            try Tool.run(["ip", "-n", other.namespace, "link", "set", "herd0", "gso_max_segs", "1"])
+        }
         if what != .incoming {
             // What comes into the switch from the node is what the node sends.
             try drop(in: switchName, device: port.switchPort, what)
@@ -200,6 +206,7 @@ public final class Network: Sendable {
             switch what {
             case .replication: ["tcp dport 5433 ", "tcp sport 5433 "]
             case .some: ["numgen random mod 5 < 1 "]
+            case .large: ["meta length > 1400 "]
             default: [""]
             }
         let rules = matches.map { "; add rule netdev \(table) packets \($0)drop" }.joined()

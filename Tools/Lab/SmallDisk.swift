@@ -21,6 +21,8 @@ public struct SmallDisk: Sendable {
         if chown(path, owner.uid, owner.gid) != 0 { throw LabError("chown \(path): \(errorText())") }
     }
 
+    init(mountedAt path: String) { self.path = path }
+
     private var filler: String { path + "/filler" }
 
     /// Takes all the room that is left.

@@ -54,12 +54,12 @@ public enum Throttle {
 
     /// Removes the groups of a laboratory whose processes have ended.
     static func removeAll(below directory: String) throws {
-        for root in [processor, disk] {
+        for root in [processor, disk, Scarcity.processGroups] {
             for group in try Files.listIfPresent(root) where group.hasPrefix(name(of: directory + "/")) {
                 try until("\(root + group) is empty", within: .seconds(60)) { rmdir(root + group) == 0 }
             }
         }
     }
 
-    private static func name(of path: String) -> String { String(path.dropFirst().replacing("/", with: ".")) }
+    static func name(of path: String) -> String { String(path.dropFirst().replacing("/", with: ".")) }
 }

@@ -1,16 +1,24 @@
 internal import Lab
 
 /// The rounds of a run with `--alarms`: one fault lasts until the hook has heard of it, or for a minute.
-struct AlarmDrill {
+final class AlarmDrill {
     let scene: Scene
     let history: History
     let pager: Pager
+    /// When each member was hit by a fault. A restart loop is a true alarm only after several of them.
+    private var hits: [(member: String, at: Moment)] = []
+
+    init(scene: Scene, history: History, pager: Pager) {
+        (self.scene, self.history, self.pager) = (scene, history, pager)
+    }
 
     /// Longer than the delay of `member-lost`.
     private static let absence = Duration.seconds(25)
 
+    static let faults = stories + ScarcityJudge.faults
+
     /// The manual's maintenance, and a loss that other runs have no use for.
-    static let faults = [
+    private static let stories = [
         Fault(name: "patch-node") { scene in
             let node = scene.victim()
             let text = "\(scene.called(node)) is shut down"
@@ -68,12 +76,18 @@ struct AlarmDrill {
     /// - Returns: the complaints.
     func round(strike: () throws -> Fault, repair: () throws -> Void) throws -> [String] {
         let (start, known) = (history.now, pager.calls.count)
-        var calls: [Pager.Call] { Array(pager.calls.dropFirst(known)) }
+        var judgesLoops = false
+        var calls: [Pager.Call] {
+            pager.calls.dropFirst(known).filter { judgesLoops || !isLoopOfEarlierFaults($0) }
+        }
         let primary = scene.primary?.name
         let fault = try strike()
         let due = AlarmJudge.due(after: fault.name)
         let victim = fault.name == "lose-standbys" ? primary : scene.drawn.first?.name
         let judge = TruthJudge(fault: fault.name, victims: victims(of: fault.name, primary: primary))
+        let scarcity = Scarcity.allCases.first { ScarcityJudge.faultName(of: $0) == fault.name }
+        if scarcity == nil, !judge.causes.isEmpty { hits += judge.victims.map { ($0, .current) } }
+        judgesLoops = scarcity == .agentMemory
         var verdict: String? { AlarmJudge.complaint(about: due, victim: victim, calls) }
         let end = Moment.current + .seconds(60)
         pause(max(fault.least, .seconds(5)))
@@ -89,7 +103,12 @@ struct AlarmDrill {
                 complaints.append("NO ALARM: status --check has failed for a minute")
             }
         }
+        if let scarcity, let victim {
+            complaints += ScarcityJudge(resource: scarcity, victim: victim, wasPrimary: victim == primary)
+                .complaints(calls, downtime: history.longestGap(since: start), primary: scene.primary?.name)
+        }
         try repair()
+        if judgesLoops, let victim { hits += repeatElement((victim, .current), count: 3) }
         let limit = Moment.current + .seconds(60)
         while !AlarmJudge.unpaired(calls).isEmpty || !passes(["alarms"]), .current < limit {
             pause(.seconds(1))
@@ -104,6 +123,12 @@ struct AlarmDrill {
         return (complaints.compactMap { $0 } + AlarmJudge.unpaired(calls) + untrue).map {
             "\($0), after \(fault.name)"
         }
+    }
+
+    /// Whether `call` is about a restart loop of a member that three faults have hit within ten minutes.
+    private func isLoopOfEarlierFaults(_ call: Pager.Call) -> Bool {
+        call.kind == "restart-loop"
+            && hits.count { $0.member == call.member && .current - $0.at < .seconds(600) } >= 3
     }
 
     private func passes(_ words: [String]) -> Bool {

@@ -26,6 +26,11 @@ enum AlarmJudge {
                 "lose-machine", "stop-machine", "slow-replay",
             ], .alarm(["member-lost"])
         ),
+        (
+            Scarcity.allCases.filter { $0 != .agentMemory }.map(ScarcityJudge.faultName),
+            .alarm(["resource-exhausted"])
+        ),
+        ([ScarcityJudge.faultName(of: .agentMemory)], .alarm(["restart-loop"])),
         (["freeze-all"], .alarm(["downtime", "failover"])),
         (["cut-replication"], .alarm(["not-ready", "cut-off"])),
         (["stop-postgres", "hung-disk"], .alarm(["postgres-hung"])),

@@ -71,6 +71,7 @@ public final class Nemesis {
         drill =
             options.judgesAlarms
             ? AlarmDrill(scene: scene, history: history, pager: try Pager(of: scene.cluster)) : nil
+        for node in scene.cluster.nodes where options.judgesAlarms { try node.prepareForScarcity() }
         // Only an operator takes a misconfiguration back.
         let drilled = Fault.all.filter { $0.name != "inside-postgres" } + AlarmDrill.faults
         faults = (options.judgesAlarms ? drilled : Fault.all).filter { fault in

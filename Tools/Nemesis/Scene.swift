@@ -7,6 +7,7 @@ internal import Platform
 /// The cluster and all that can be broken of it. `repair` puts everything right, whatever it was.
 final class Scene {
     static let limit: Duration = .seconds(120)
+    static let lease: Duration = .seconds(2)
     let cluster: Cluster
     let watch: SingleWriterWatch
     /// Nil in a run without backups.
@@ -29,6 +30,8 @@ final class Scene {
     private var slowProcesses: [Routine] = []
     /// Stopped by a fault, and not by a guard.
     var halted: [Processes.Entry] = []
+    /// The functions that end the current shortages.
+    var reliefs: [() throws -> Void] = []
     private var readOnly: Set<String> = []
     /// The node that lost its state since the cluster was whole; only people could judge a second such loss.
     private var forgetful: String?
@@ -37,7 +40,7 @@ final class Scene {
     init(nodes: Int, archives: Bool = false, keepsSessions: Bool = false, operations: [Operation]? = nil)
         throws
     {
-        var settings = ["lease_duration": "2s"]
+        var settings = ["lease_duration": "\(Scene.lease.wholeSeconds)s"]
         if keepsSessions { settings["proxy_sessions"] = "keep" }
         let needs = (operations ?? []).map(\.need)
         var options = Cluster.Options(nodes: nodes, placement: .namespaces, settings: settings, volumes: true)
@@ -213,6 +216,7 @@ final class Scene {
     func repair() throws {
         try cluster.network?.stretchCable(to: .zero)
         for routine in exchange(&slowProcesses, with: []) { routine.stop() }
+        for relief in exchange(&reliefs, with: []) { try relief() }
         try archive?.repair()
         if Files.exists(slowMark) { try Files.removeDurably(slowMark) }
         for node in cluster.nodes {

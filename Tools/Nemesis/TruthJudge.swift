@@ -18,6 +18,8 @@ struct TruthJudge {
         case archive
         /// The member's machine has lost the data that it had.
         case lostData
+        /// The member has run out of a resource other than disk space.
+        case scarcity
         /// No fault of the nemesis causes this.
         case other
     }
@@ -65,9 +67,10 @@ struct TruthJudge {
         "disk-slow": [.disk],
         "disk-read-only": [.disk], "state-unwritten": [.disk], "work-stalled": [.disk],
         "cut-off": [.replication],
-        "not-ready": [.replication, .postgres, .disk, .archive], "archive-fails": [.archive, .disk],
+        "not-ready": [.replication, .postgres, .disk, .archive, .scarcity],
+        "archive-fails": [.archive, .disk],
         "archive-gap": [.archive], "archive-hold-lost": [.archive], "backup-fails": [.archive],
-        "rolled-back": [.lostData],
+        "rolled-back": [.lostData], "resource-exhausted": [.scarcity], "restart-loop": [.scarcity],
     ]
 
     /// Statements that blame a cause. The first group of a pattern, if it has one, is the member that is
@@ -163,6 +166,14 @@ extension TruthJudge {
         (["lose-machine", "remove-member"], [.silence, .lostData]),
         (["full-disk", "hung-disk", "slow-disk", "read-only-state"], [.disk]),
         (["archive-outage"], [.archive]), (["archive-outage-and-loss"], [.archive, .silence]),
+        (["no-packet-size", "no-ports"], [.scarcity, .replication]),
+        (["no-agent-memory"], [.scarcity, .silence]),
+        (
+            [
+                "no-processes", "no-memory", "no-descriptors", "no-agent-descriptors", "no-proxy-descriptors",
+                "no-shared-memory", "no-log",
+            ], [.scarcity]
+        ),
         (["patch-node", "reboot-all"], [.other]),
     ]
 

@@ -32,6 +32,7 @@ final class Agent {
     private var writtenAt: Instant?
     private var wasCalm = false
     private var readiness = ReadinessModel()
+    private var resources = ResourceWatch()
     private static let roomForWAL: UInt64 = 10 << 30
 
     /// How long the guard's answer may take before the agent takes it for lost.
@@ -49,6 +50,9 @@ final class Agent {
 
     /// What the last agent has left.
     private var alarms = PersistedAlarms()
+    /// When earlier agents were found to have crashed, and whether the last one did. See `AgentRunFile`.
+    private var crashes: [WorldTime] = []
+    private var hasCrashed = false
 
     private var world: World { machine.world }
     var sender: Sender { Sender(member: machine.id, instance: durable.instance, nonce: nonce) }
@@ -70,9 +74,11 @@ final class Agent {
         ask(.look)
         poll(after: .milliseconds(5))
         (connectionSilence, storageSilence, wasCalm) = (ProbeFailureTimer(), ProbeFailureTimer(), false)
-        readiness = ReadinessModel()
+        (readiness, resources) = (ReadinessModel(), ResourceWatch())
         watchHealth(after: .milliseconds(10))
         feed(.tick)
+        crashes = (crashes + (hasCrashed ? [world.now] : [])).filter { world.now - $0 < Crash.window }
+        for time in crashes { feed(.crashed(Crash(of: .agent, at: machine.now - (world.now - time)))) }
         world.forgetRollbacks()
     }
 
@@ -81,7 +87,7 @@ final class Agent {
         process.die()
         while process.isPaused { world.schedule.resume(process) }
         alarms = node?.alarmMemory ?? alarms
-        node = nil
+        (node, hasCrashed) = (nil, true)
         lane = nil
         exitAction = nil
         tearWrites()
@@ -91,7 +97,7 @@ final class Agent {
 
     /// The disk is another one.
     func forgetEverything() {
-        alarms = PersistedAlarms()
+        (alarms, crashes, hasCrashed) = (PersistedAlarms(), [], false)
         durable = DurableState(instance: machine.settings.member.instance, member: machine.id)
         promise = nil
     }
@@ -157,7 +163,8 @@ final class Agent {
     }
 
     private func probeWrites(_ report: PostgresReport) {
-        if report.state == .primary, !machine.doesStorageHang { feed(.writeProbed(report.takenAt)) }
+        let isStuck = machine.resources.dropsLargePackets && !machine.postgres.waitsForNoStandby
+        if report.state == .primary, !machine.doesStorageHang, !isStuck { feed(.writeProbed(report.takenAt)) }
     }
 
     private func poll(after delay: Duration) {
@@ -175,18 +182,20 @@ final class Agent {
         world.schedule.add(after: delay, for: process) { [self] in
             meetNamesakes()
             let postgres = machine.postgres
-            if postgres.server != nil, !postgres.hangs, !postgres.isHalted { answeredAt = machine.now }
+            let isSilent = postgres.hangs || postgres.isHalted || machine.resources.lacksDescriptors
+            if postgres.server != nil, !isSilent { answeredAt = machine.now }
             if postgres.server != nil, !machine.doesStorageHang { writtenAt = machine.now }
             connectionSilence.recordObservation(
                 passed: answeredAt, isExpected: postgres.server != nil, at: machine.now)
             storageSilence.recordObservation(
                 passed: machine.doesStorageHang ? writtenAt : machine.now,
                 isExpected: postgres.isAlive || machine.doesStorageHang, at: machine.now)
-            let report = HealthReport(
+            var report = HealthReport(
                 takenAt: machine.now, connectionSilence: connectionSilence.length,
                 storageSilence: storageSilence.length,
                 walFreeBytes: machine.isDiskFull ? 0 : Agent.roomForWAL)
-            if !report.isCalm || !wasCalm { feed(.healthReported(report)) }
+            for event in resources.look(at: machine, &report) { feed(event) }
+            if !report.isCalm || !wasCalm || report.disk != nil { feed(.healthReported(report)) }
             wasCalm = report.isCalm
             if world.options.provesReadiness, let found = readiness.look(node?.readinessPlan, at: machine) {
                 feed(.readinessReported(found))
@@ -229,12 +238,14 @@ final class Agent {
         world.note(machine, "agent exits")
         let action = exitAction
         die()
+        hasCrashed = false
         action?()
     }
 
     private func startOver(_ data: DataState, _ origin: FormerMembership) {
         world.note(machine, "agent starts over as a new instance")
         die()
+        hasCrashed = false
         let instance = "\(machine.id.name)-\(String(world.random.next(), radix: 36))"
         durable = DurableState(instance: instance, member: machine.id)
         durable.data.state = data

@@ -15,6 +15,10 @@ enum Describe {
             trouble.map { "the disk refuses: \($0)" } ?? "the disk takes writes"
         case .guardReported: "guard reports"
         case .guardLost: "guard lost"
+        case .ranShort(let shortage): "short of \(shortage.resource)"
+        case .crashed(let crash): "\(crash.program) has crashed"
+        case .pathsChecked(let checks):
+            "large packets are lost to \(checks.filter { $0.lostBytes != nil }.map(\.member))"
         case .postgresReported: "postgres reports"
         case .writeProbed(let began, _): began == nil ? "a write failed" : "a write passed"
         case .healthReported(let report): health(report)

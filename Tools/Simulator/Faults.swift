@@ -96,6 +96,7 @@ final class Faults {
         case .putBack: putBack()
         case .cloneMachines: cloneMachines()
         case .makeUnready: makeUnready()
+        case .runShort: runShort()
         case .hangPostmaster, .hangStorage, .fillDisk: spoilPostgres(fault)
         }
     }

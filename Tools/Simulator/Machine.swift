@@ -17,6 +17,7 @@ final class Machine {
     var doesStorageHang = false
     /// No room for WAL: a Postgres that writes any ends.
     var isDiskFull = false
+    var resources = Resources()
     var unreadiness: [Unreadiness] = []
     /// See `PostgresReport.areCollationsUnchecked`.
     var areCollationsUnchecked = false
@@ -144,6 +145,8 @@ final class Machine {
         isDiskFull = false
         postgres.hangs = false
         unreadiness = []
+        dropLargePackets(false)
+        resources = Resources()
     }
 
     /// The hypervisor stops the machine; `clockToo` also stops its boot clock.

@@ -41,13 +41,14 @@ public struct Options: Hashable, Sendable {
         case makeUnready
         case cutEverything, pauseStandbys
         case cloneMachines
+        case runShort
 
         /// Drawn apart: people who take a loss upon themselves, what needs members elsewhere, and other
         /// promises than those that the world began with.
         var isDrawnApart: Bool {
             [
                 .forceFailover, .forceQuorum, .moveRegion, .changeSettings, .changeSecurity, .breakArchive,
-                .upgrade, .makeUnready, .cutEverything, .pauseStandbys, .cloneMachines,
+                .upgrade, .makeUnready, .cutEverything, .pauseStandbys, .cloneMachines, .runShort,
             ]
             .contains(self)
         }
@@ -198,6 +199,7 @@ extension Options {
         options.drawArchive(seed: seed)
         options.drawUpgrades(seed: seed)
         options.drawReadiness(seed: seed)
+        options.drawShortages(seed: seed)
         options.drawBulks(seed: seed)
         options.drawSuspension(seed: seed)
         options.drawSessions(seed: seed)
@@ -271,6 +273,13 @@ extension Options {
         var random = SeededRandom(seed: seed ^ 0x5245_4144_59)
         provesReadiness = faultInterval != nil && random.chance(0.3)
         if provesReadiness { faults[.makeUnready] = Int.random(in: 4...16, using: &random) }
+    }
+
+    private mutating func drawShortages(seed: UInt64) {
+        var random = SeededRandom(seed: seed ^ 0x5348_4F52_54)
+        if faultInterval != nil, random.chance(0.2) {
+            faults[.runShort] = Int.random(in: 4...16, using: &random)
+        }
     }
 
     private mutating func drawBulks(seed: UInt64) {

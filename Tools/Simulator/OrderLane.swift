@@ -321,6 +321,9 @@ final class OrderLane {
                     return done(.failed("Postgres is not running"))
                 }
                 if cancelled.contains(job) { return done(.failed("cancelled")) }
+                if machine.resources.isLogBlocked {
+                    return checkpoint(job, repeats: repeats, after: rounds, done)
+                }
                 postgres.directory?.checkpointTimeline = world.wal.timeline(of: log)
                 var rounds = rounds
                 rounds.ended(after: world.now - began)

@@ -142,7 +142,7 @@ final class PostgresModel {
         hangs = false
         machine.unreadiness.removeAll { $0 == .replacedPrograms || $0 == .lostSharedMemory }
         world.schedule.add(after: recovery, for: postmaster) { [self] in
-            onceStorageWorks { [self] in
+            onceStorageWorks(andLog: true) { [self] in
                 if machine.isDiskFull || directory?.isDamaged == true { return kill() }
                 asPrimary ? onceReplayed(recovered) : recovered()
             }
@@ -150,10 +150,10 @@ final class PostgresModel {
     }
 
     /// Whoever writes waits in the kernel meanwhile.
-    func onceStorageWorks(_ action: @escaping () -> Void) {
-        guard machine.doesStorageHang else { return action() }
+    func onceStorageWorks(andLog: Bool = false, _ action: @escaping () -> Void) {
+        guard machine.doesStorageHang || andLog && machine.resources.isLogBlocked else { return action() }
         world.schedule.add(after: PostgresModel.storageLook, for: postmaster) { [self] in
-            onceStorageWorks(action)
+            onceStorageWorks(andLog: andLog, action)
         }
     }
 
@@ -264,7 +264,7 @@ final class PostgresModel {
                 server?.senders.values.allSatisfy {
                     names.contains($0.name) || $0.flushed >= position.lsn
                 } ?? true
-            let isWritten = !machine.doesStorageHang && !isSyncing
+            let isWritten = !machine.doesStorageHang && !isSyncing && !machine.resources.isLogBlocked
             if isWritten, isDrained || world.now - began > streamTimeout { return stopped() }
             world.schedule.add(after: .milliseconds(20), for: postmaster) { look() }
         }

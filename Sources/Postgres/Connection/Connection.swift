@@ -67,11 +67,16 @@ package final class Connection {
         PQsetNoticeReceiver(connection, Self.receiveNotice, Unmanaged.passUnretained(session).toOpaque())
         if PQstatus(connection) == CONNECTION_BAD { throw session.connectError(doing) }
         var step = PGRES_POLLING_WRITING
+        var isFirstAnswer = true
         while step != PGRES_POLLING_OK {
             if step == PGRES_POLLING_FAILED { throw session.connectError(doing) }
             let events = step == PGRES_POLLING_READING ? POLLIN : POLLOUT
             guard session.wait(for: Int16(events), until: deadline) else {
                 throw PostgresError(.timedOut, doing)
+            }
+            if isFirstAnswer, step == PGRES_POLLING_READING {
+                isFirstAnswer = false
+                if let failure = session.forkFailure(doing) { throw failure }
             }
             step = PQconnectPoll(connection)
         }
@@ -247,6 +252,22 @@ package final class Connection {
         let text = PQerrorMessage(connection).map { String(cString: $0) } ?? ""
         let lines = text.split(separator: "\n").filter { !$0.hasPrefix("LOCATION:") }
         return lines.joined(separator: " ")
+    }
+
+    /// Returns the error if the server's unread first answer says that the postmaster could not fork.
+    ///
+    /// That is the only message that a server sends in the format of protocol 2: an "E" followed by text,
+    /// where protocol 3 has a length that begins with a zero byte (`report_fork_failure_to_client` in
+    /// postmaster.c). libpq gives it no SQLSTATE, and hides its text if TLS was requested.
+    private func forkFailure(_ doing: String) -> PostgresError? {
+        var bytes = [UInt8](repeating: 0, count: 256)
+        let count = recv(PQsocket(connection), &bytes, bytes.count, Int32(MSG_PEEK | MSG_DONTWAIT))
+        guard count > 1, bytes[0] == UInt8(ascii: "E"), bytes[1] != 0 else { return nil }
+        let text = bytes[1..<count].prefix { $0 != 0 && $0 != UInt8(ascii: "\n") }
+        var error = PostgresError(
+            .server(.insufficientResources), doing, String(decoding: text, as: UTF8.self))
+        error.isForkFailure = true
+        return error
     }
 
     /// Builds the error for a failed connection attempt, and extracts the SQLSTATE from libpq's message if

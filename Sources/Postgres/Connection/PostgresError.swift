@@ -1,3 +1,5 @@
+internal import Supervision
+
 /// A SQLSTATE: the five-character code by which a Postgres server identifies the kind of an error.
 public struct SQLState: Hashable, Sendable, CustomStringConvertible {
     public let code: String
@@ -10,6 +12,8 @@ public struct SQLState: Hashable, Sendable, CustomStringConvertible {
     /// The server refuses connections because it is starting up, shutting down, or in recovery without hot
     /// standby.
     public static let cannotConnectNow = SQLState("57P03")
+    static let insufficientResources = SQLState("53000")
+    static let outOfMemory = SQLState("53200")
     public static let tooManyConnections = SQLState("53300")
     /// The code `program_limit_exceeded`. One of its causes is that Postgres refuses to assign a transaction
     /// ID shortly before wraparound.
@@ -47,6 +51,8 @@ public struct PostgresError: Error, Hashable, Sendable, CustomStringConvertible 
     /// A description of the operation that failed, such as "connecting to pg1".
     public let doing: String
     public let message: String
+    /// Whether the postmaster has answered that it could not start a process for the connection.
+    var isForkFailure = false
 
     public init(_ kind: Kind, _ doing: String, _ message: String = "") {
         self.kind = kind
@@ -62,7 +68,15 @@ public struct PostgresError: Error, Hashable, Sendable, CustomStringConvertible 
     /// role.
     var isTransient: Bool {
         [.lost, .timedOut, .cancelled, .server(.cannotConnectNow), .server(.tooManyConnections)].contains(
-            kind)
+            kind) || shortage != nil
+    }
+
+    /// The resource that the server or the agent has run out of, or nil if the error has another cause.
+    /// Postgres reports some shortages as internal or file errors, so the system's message is examined first.
+    var shortage: Shortage.Resource? {
+        if let named = Shortage.Resource(namedIn: message) { return named }
+        if isForkFailure { return .processes }
+        return state == .outOfMemory ? .memory : state == .insufficientResources ? .descriptors : nil
     }
 
     /// Whether the server was unavailable, or has terminated the session.
@@ -72,7 +86,9 @@ public struct PostgresError: Error, Hashable, Sendable, CustomStringConvertible 
     /// corrupt. The message is searched for the path of a data file, because the path appears in every
     /// language.
     var isDamage: Bool {
-        guard let state, state != .cannotConnectNow else { return false }
+        guard let state, state != .cannotConnectNow, state.category != "53", shortage == nil else {
+            return false
+        }
         return state.code == "XX001" || state.code == "XX002"
             || message.contains(#/(base\/\d+|pg_tblspc\/\d+|global\/(\d+|pg_))/#)
     }
@@ -90,5 +106,19 @@ public struct PostgresError: Error, Hashable, Sendable, CustomStringConvertible 
 
     package static func refused(_ doing: String, _ message: String) -> PostgresError {
         PostgresError(.refused, doing, message)
+    }
+}
+
+extension Shortage.Resource {
+    /// Returns the resource whose lack an English error message of Postgres, libpq or the system reports.
+    init?(namedIn message: String) {
+        let phrases: [(String, Shortage.Resource)] = [
+            ("Too many open files", .descriptors), ("out of shared memory", .sharedMemory),
+            ("could not resize shared memory segment", .sharedMemory), ("Cannot allocate memory", .memory),
+            ("out of memory", .memory), ("failed to map segment", .memory),
+            ("No buffer space available", .memory),
+        ]
+        guard let resource = phrases.first(where: { message.contains($0.0) })?.1 else { return nil }
+        self = resource
     }
 }

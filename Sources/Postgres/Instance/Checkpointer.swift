@@ -17,7 +17,6 @@ struct Checkpointer {
     }
 
     private func counter(_ name: Substring, in file: String) -> UInt64? {
-        let words = (try? Files.readText("/proc/\(pid)/\(file)"))?.split(whereSeparator: \.isWhitespace)
-        return words?.drop { $0 != name }.dropFirst().first.flatMap { UInt64($0) }
+        ProcessTable.counter(name, in: file, of: pid)
     }
 }

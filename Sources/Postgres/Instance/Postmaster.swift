@@ -65,6 +65,10 @@ package struct Postmaster {
     /// Whether SIGSTOP or a debugger has suspended the postmaster.
     var isSuspended: Bool { ["T", "t"].contains(ProcessTable.entry(entry.pid)?.state) }
 
+    /// How often the kernel has scheduled the postmaster, or nil if that is unknown. The number stops growing
+    /// while the postmaster is suspended or blocked.
+    var runs: UInt64? { ProcessTable.counter("voluntary_ctxt_switches:", in: "status", of: entry.pid) }
+
     var isRunning: Bool { ProcessTable.entry(entry.pid)?.startTime == entry.startTime }
 
     func signal(_ number: Int32) throws(SystemError) { try ProcessHandle(entry)?.signal(number) }

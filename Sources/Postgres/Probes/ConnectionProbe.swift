@@ -1,4 +1,5 @@
 public import Platform
+public import Supervision
 
 /// Tests at regular intervals whether Postgres still answers new connections. This detects a hung postmaster
 /// even while existing sessions keep working.
@@ -28,17 +29,23 @@ public final class ConnectionProbe: Sendable {
         public var damage: String?
         public var sessions: Int?
         fileprivate var lastFault: String?
+        /// How often the postmaster had been scheduled when a connection last failed without an answer.
+        fileprivate var postmasterRuns: UInt64?
         /// The number of login-only probes that remain before the next probe that runs queries.
         fileprivate var plainTurns = 0
     }
 
     private let instance: PostgresInstance
+    private let tell: @Sendable (Shortage) -> Void
     /// The thread that runs the probe. The caller turns probing on with `want(true)` while Postgres is
     /// running.
     public let thread: ProbeThread<ConnectionProbeResult>
 
-    public init(instance: PostgresInstance) throws(SystemError) {
-        self.instance = instance
+    /// - Parameter tell: Called on the probe's thread whenever a probe fails for lack of a resource.
+    public init(instance: PostgresInstance, tell: @escaping @Sendable (Shortage) -> Void = { _ in })
+        throws(SystemError)
+    {
+        (self.instance, self.tell) = (instance, tell)
         thread = try ProbeThread(every: Self.interval, ConnectionProbeResult())
     }
 
@@ -52,6 +59,7 @@ public final class ConnectionProbe: Sendable {
     private func probe(_ before: ConnectionProbeResult) -> ConnectionProbeResult {
         let began = BootClock.now()
         var found = before
+        found.postmasterRuns = nil
         let fault: String?
         var damage: String?
         do throws(PostgresError) {
@@ -62,11 +70,21 @@ public final class ConnectionProbe: Sendable {
             found.plainTurns = isPlain ? before.plainTurns - 1 : Self.queryTurns - 1
             fault = isPlain ? nil : try examine(session, counting: &found.sessions)
         } catch {
-            // An error without a SQLSTATE means that Postgres did not answer. If the socket exists, its queue
-            // is full because the postmaster has stopped accepting connections. The probe has then not
-            // passed, so `passedAt` keeps its old value.
-            if error.state == nil, Files.exists(socket) { return found }
-            fault = advice(on: error)
+            if let resource = error.shortage {
+                tell(shortage(of: resource, error))
+                fault = nil
+            } else if error.state == nil, Files.exists(socket) {
+                // Postgres has not answered, because its queue of connections is full or it has closed the
+                // connection. That is a hang unless the postmaster keeps running, as it does when it is
+                // merely overloaded. After a hang, `passedAt` keeps its old value.
+                found.postmasterRuns = Postmaster.find(instance)?.runs
+                guard began.elapsed < Self.interval, let runs = found.postmasterRuns,
+                    runs > before.postmasterRuns ?? .max
+                else { return found }
+                fault = "Postgres is running, but turns new connections away (\(error.firstSentence))"
+            } else {
+                fault = advice(on: error)
+            }
             if error.isDamage { damage = error.message }
         }
         found.passedAt = began
@@ -74,6 +92,15 @@ public final class ConnectionProbe: Sendable {
         found.damage = before.lastFault == nil ? nil : damage
         found.lastFault = fault
         return found
+    }
+
+    private func shortage(of resource: Shortage.Resource, _ error: PostgresError) -> Shortage {
+        guard error.state != nil else {
+            let limit = ResourceLimits(of: nil).describe(resource)
+            return Shortage(resource, "the agent can't connect to Postgres: \(error.firstSentence)\(limit)")
+        }
+        let limit = Postmaster.find(instance).map { ResourceLimits(of: $0.entry.pid).describe(resource) }
+        return Shortage(resource, "Postgres refuses new sessions: \(error.firstSentence)\(limit ?? "")")
     }
 
     /// Counts the sessions, checks the connection slots and the configuration files, and refreshes the cache

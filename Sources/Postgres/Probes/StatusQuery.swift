@@ -110,6 +110,8 @@ final class StatusQuery {
             if let error = error as? PostgresError { return unanswered(error, postmaster) }
             answerWarning.log(
                 "the agent could not determine the status of Postgres", [("error", "\(error)")])
+            // The agent's own lack of descriptors or memory says nothing about Postgres.
+            if (error as? SystemError)?.isShortage == true { return nil }
             return remember(running(.starting, postmaster))
         }
     }
@@ -360,9 +362,11 @@ final class StatusQuery {
         case .server(let state) where state == .cannotConnectNow:
             (unansweredSince, refusesUntil) = (nil, Deadline.after(PostgresPoller.steady))
             return remember(closed(postmaster))
-        case .server(let state) where state.isAuthorization || state == .tooManyConnections:
+        case .server(let state) where state.isAuthorization: fallthrough
+        case _ where (error.state == .tooManyConnections || error.shortage != nil) && lateSession == nil:
             // Postgres is alive but refuses the agent's login. The operator must repair that, and it is no
-            // reason for a failover.
+            // reason for a failover. If an open session is stuck too, the hang may be what has used up the
+            // connection slots or the processes, so the refusal does not count as an answer.
             refusalWarning.log("the agent can't query Postgres", [("error", error.description)])
             unansweredSince = nil
             return remember(running(roleOnDisk, postmaster, error))
@@ -421,7 +425,7 @@ final class StatusQuery {
         _ state: PostgresReport.State, _ postmaster: Postmaster, _ error: PostgresError? = nil
     ) -> PostgresReport {
         var report = PostgresReport(state: state, takenAt: Self.now)
-        if let error, error.state != nil { report.error = error.message }
+        if let error, error.state != nil || error.shortage != nil { report.error = error.message }
         report.gate = gateState(postmaster)
         describe(postmaster, &report)
         let control = try? controlData()

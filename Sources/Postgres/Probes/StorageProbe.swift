@@ -58,9 +58,10 @@ public final class StorageProbe: Sendable {
                 found.times = found.times.suffix(Self.window - 1) + [began.elapsed]
                 found.passedAt = began
             } catch {
-                // These errors mean that the disk is full or the directory is missing. The disk is not hung
-                // in either case, so the probe counts as passed.
-                if [ENOSPC, EDQUOT, ENOENT].contains(error.code) {
+                // These errors mean that the disk is full, that the directory is missing, or that the agent
+                // lacks a resource. The disk is not hung in any of these cases, so the probe counts as
+                // passed.
+                if [ENOSPC, EDQUOT, ENOENT].contains(error.code) || error.isShortage {
                     found.passedAt = began
                 } else {
                     found.error = "\(error)"

@@ -49,11 +49,12 @@ extension PostgresInstance {
     package var memoryMegabytes: Int { get throws { try MachineSize(of: self).memoryMegabytes } }
 }
 
-/// The lowest memory limit and CPU limit of a cgroup and all its ancestors. Both cgroup v1 and cgroup v2 are
-/// supported.
+/// The lowest limits on memory, CPU and processes of a cgroup and all its ancestors. Both cgroup v1 and
+/// cgroup v2 are supported.
 struct CgroupLimits {
     private(set) var memoryBytes: UInt64?
     private(set) var cores: Int?
+    private(set) var processes: Int?
 
     /// Reads the limits that apply to one process.
     ///
@@ -81,6 +82,7 @@ struct CgroupLimits {
         // unsigned number.
         let memories = ["memory.max", "memory.high", "memory.limit_in_bytes"].flatMap(words)
         memoryBytes = (memories.compactMap { UInt64($0) } + [memoryBytes].compactMap(\.self)).min()
+        processes = (words("pids.max").compactMap { Int($0) } + [processes].compactMap(\.self)).min()
         let share = ["cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us"].flatMap(words).compactMap { Int($0) }
         if share.count == 2, share.allSatisfy({ $0 > 0 }) {
             cores = min(cores ?? .max, (share[0] + share[1] - 1) / share[1])

@@ -74,6 +74,7 @@ extension Session {
             let alias = try worker.classes.alias(of: peer, through: arrival?.node)
             try awaitConnection(try Sockets.connect(to: entry, from: .ipv4(alias, port: 0)))
         } catch {
+            if let error = error as? SystemError { worker.counters.noteFailure(error) }
             connectFailed("\(error)")
         }
     }

@@ -30,6 +30,9 @@ public struct ProxyState: Hashable, Sendable {
     public var ended: [SessionObstacle: UInt64] = [:]
     public var bytesToServer: UInt64 = 0
     public var bytesToClient: UInt64 = 0
+    /// The errno value with which the proxy has failed to accept or to open a connection in the last few
+    /// seconds, for lack of descriptors, memory or local ports. It is nil if there was no such failure.
+    public var shortage: Int32?
     /// The reason why new clients must wait; nil while the route to the primary is valid.
     public var holdReason: String?
 
@@ -54,6 +57,7 @@ extension ProxyState {
         for kind in SessionObstacle.allCases {
             if let count = ended[kind] { pairs.append(("ended_\(kind.rawValue)", "\(count)")) }
         }
+        if let shortage { pairs.append(("shortage", "\(shortage)")) }
         if let epoch { pairs.append(("epoch", "\(epoch)")) }
         if let host { pairs.append(("host", host)) }
         if let port { pairs.append(("port", "\(port)")) }
@@ -80,6 +84,7 @@ extension ProxyState {
         cut = fields.number("cut") ?? 0
         bytesToServer = fields.number("bytes_to_server") ?? 0
         bytesToClient = fields.number("bytes_to_client") ?? 0
+        shortage = fields.number("shortage")
         epoch = fields.number("epoch")
         host = fields["host"]
         port = fields.number("port")

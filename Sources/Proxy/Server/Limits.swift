@@ -1,3 +1,4 @@
+internal import Glibc
 internal import Platform
 internal import Synchronization
 
@@ -40,6 +41,8 @@ enum ProxyLimits {
     static let acceptBatch = 64
     /// How long the proxy stops accepting connections when it runs out of file descriptors.
     static let acceptPause = Duration.milliseconds(100)
+    /// How long the proxy reports a shortage. The agent asks for the proxy's state every 10 s.
+    static let shortageTime = Duration.seconds(12)
     /// The interval between attempts to create the Unix socket for clients.
     static let socketRetry = Duration.seconds(5)
     /// The times for a re-exec, in which the proxy replaces itself with the binary on disk. `reexecQuestion`
@@ -189,6 +192,18 @@ final class ProxyCounters: Sendable {
     let moved = Atomic<UInt64>(0)
     let ended = Mutex<[SessionObstacle: UInt64]>([:])
     let refused = Mutex<[RefusalKind: UInt64]>([:])
+    private let shortage = Mutex<(code: Int32, at: Instant)?>(nil)
+
+    /// Remembers `error` if it shows a lack of descriptors, memory or local ports.
+    func noteFailure(_ error: SystemError) {
+        guard error.isShortage || error.call == "connect" && error.code == EADDRNOTAVAIL else { return }
+        shortage.withLock { $0 = (error.code, BootClock.now()) }
+    }
+
+    /// See `ProxyState.shortage`.
+    var recentShortage: Int32? {
+        shortage.withLock { $0.flatMap { $0.at.elapsed < ProxyLimits.shortageTime ? $0.code : nil } }
+    }
 }
 
 /// The numbers of bytes that one worker has relayed. Each worker has its own counters, so that threads do not

@@ -185,6 +185,7 @@ public final class ProxyServer {
         // turn of the event loop in which the preparation began.
         for _ in 0..<(isPacking ? 0 : ProxyLimits.acceptBatch) {
             if counters.sessions.load(ordering: .relaxed) >= sessionLimit {
+                counters.noteFailure(SystemError(call: "accept", code: EMFILE))
                 return pause(
                     "\(sessionLimit) sessions are open, and the proxy's open file limit allows no more")
             }
@@ -192,6 +193,7 @@ public final class ProxyServer {
                 guard let (client, peer) = try Sockets.accept(listener) else { return }
                 handOver(client, from: peer, entrance)
             } catch {
+                counters.noteFailure(error)
                 return pause("\(error)")
             }
         }
@@ -360,6 +362,7 @@ extension ProxyServer: ControlSocketDelegate {
         state.held = counters.held.load(ordering: .relaxed)
         state.accepted = counters.accepted.load(ordering: .relaxed)
         state.refused = counters.refused.withLock { $0 }
+        state.shortage = counters.recentShortage
         state.cut = counters.cut.load(ordering: .relaxed)
         (state.kept, state.moving) = cancelHandler.keys.counts
         (state.moved, state.ended) = (counters.moved.load(ordering: .relaxed), counters.ended.withLock { $0 })

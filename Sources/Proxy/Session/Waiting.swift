@@ -46,6 +46,7 @@ extension Session {
         do {
             try awaitConnection(try Sockets.connect(to: address))
         } catch {
+            worker.counters.noteFailure(error)
             connectFailed("\(error)")
         }
     }

@@ -10,6 +10,8 @@ public struct HealthReport: Hashable, Codable, Sendable {
     public var connectionSilence: Duration
     /// For how long no test write to the WAL disk has been seen to complete.
     public var storageSilence: Duration
+    /// For how long no test message has been seen to reach the server log.
+    public var logSilence = Duration.zero
     /// The median duration of the latest test writes to the WAL disk, in milliseconds. It is nil until enough
     /// writes have been measured.
     public var syncMilliseconds: Int64?
@@ -52,13 +54,13 @@ public struct HealthReport: Hashable, Codable, Sendable {
     /// Whether the report contains nothing urgent, so that the watcher need not deliver it to the agent at
     /// once.
     public var isCalm: Bool {
-        connectionSilence < HealthReport.calmSilence && storageSilence < HealthReport.calmSilence
+        max(connectionSilence, storageSilence, logSilence) < HealthReport.calmSilence
             && storageError == nil && advice == nil && damage == nil && !isSpaceScarce && !isSpaceGone
     }
 
     /// How long a probe may go unanswered before the report counts as urgent. The value is longer than the
     /// interval between two probes of one kind, and is also the smallest allowed `hang_timeout`.
-    private static let calmSilence = Duration.seconds(5)
+    static let calmSilence = Duration.seconds(5)
 }
 
 /// Measures for how long a health probe has been observed not to succeed.

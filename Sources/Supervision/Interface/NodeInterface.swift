@@ -32,6 +32,13 @@ public enum NodeEvent: Sendable {
     /// wrong.
     case healthReported(HealthReport)
     indirect case readinessReported(ReadinessReport)
+    /// A probe or the proxy has met a shortage. The event is repeated for as long as the shortage lasts.
+    indirect case ranShort(Shortage)
+    /// The proxy or an earlier agent process has crashed. The node itself notices the crashes of Postgres and
+    /// of the guard.
+    indirect case crashed(Crash)
+    /// A round of the checks that `Node.pathsToCheck` asks for has finished.
+    case pathsChecked([PathCheck])
     case postgresFinished(JobID, PostgresOutcome)
     /// A running operation on Postgres reports its progress, in a text for display such as `12 MB of 40 MB
     /// copied`.

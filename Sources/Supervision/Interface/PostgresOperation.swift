@@ -286,7 +286,7 @@ public struct PostgresOutcome: Hashable, Codable, Sendable {
     public var hasLostHold = false
     /// A human-readable summary of what uses the disk space and what is growing. It is set only by the order
     /// `makeRoom`.
-    public var diskSurvey: String?
+    public var diskSurvey: DiskSurvey?
     /// Whether a clone of the source server would fit on the disk in place of the current data. It is set
     /// only by a `makeRoom` order that names a source.
     public var fitsClone: Bool?

@@ -75,6 +75,9 @@ public struct MemberReport: Hashable, Codable, Sendable {
     /// The median duration of the latest writes to the WAL disk, in milliseconds. See
     /// `HealthReport.syncMilliseconds`.
     public var syncMilliseconds: Int64?
+    /// The member's recent checks of large packets. It is nil while nothing suggests that packets are lost,
+    /// and from an agent before release 0.6.
+    public var paths: [PathCheck]?
     /// Whether the member still keeps the old data directory that a clone has replaced. See
     /// `DiskUse.holdsReplacedData`.
     public var holdsReplacedData: Bool?

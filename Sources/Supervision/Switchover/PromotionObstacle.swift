@@ -17,6 +17,8 @@ struct PromotionObstacle: Sendable {
         /// The obstacle applies to the member that the cluster document lists as the primary, and only while
         /// that member still holds the role.
         case whilePrimary
+        /// The obstacle is the member's lag, which a caller may ask to ignore.
+        case lag
     }
 
     let scope: Scope
@@ -117,7 +119,7 @@ struct PromotionObstacle: Sendable {
     /// The obstacle for a member that is more than `maximum_lag_on_failover` behind. It is temporary: for
     /// example, after a WAL switch every standby appears up to one segment behind until its next status
     /// report.
-    static let lag = PromotionObstacle(passes: true) { node, member, document in
+    static let lag = PromotionObstacle(.lag, passes: true) { node, member, document in
         guard let report = node.freshReport(of: member.id), report.dataState == .valid,
             let newest = node.newestKnown, let theirs = report.position
         else { return nil }
@@ -136,7 +138,8 @@ extension Node {
     ///   a synchronous standby.
     /// - Parameter region: The region that the new primary must be in, or nil for the current primary region.
     func refusal(
-        of target: MemberID, unlessStreaming: Bool = true, unlessVoter: Bool = true, in region: String? = nil
+        of target: MemberID, unlessStreaming: Bool = true, unlessVoter: Bool = true,
+        ignoringLag: Bool = false, in region: String? = nil
     ) -> String? {
         guard var document, let member = document.member(target) else { return "\(target) is not a member" }
         if let region, region != document.primaryRegion { document.primaryRegion = region }
@@ -144,6 +147,7 @@ extension Node {
             switch obstacle.scope {
             case .always, .whilePrimary: break
             case .unlessNamed: if !unlessVoter { continue }
+            case .lag: if ignoringLag { continue }
             case .whileStreaming: if !unlessStreaming { continue }
             }
             if let text = obstacle.text(self, member, document) { return text }

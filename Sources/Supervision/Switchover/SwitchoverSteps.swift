@@ -35,6 +35,13 @@ extension Rule {
             .abandonSwitchover(node.switchover.run.flatMap(node.reasonToAbandonSwitchover) ?? "")
         })
 
+    static let switchoverSkipCheckpoint = Rule(
+        name: "switchover-skip-checkpoint",
+        why:
+            "Postgres can't write to its log, so no checkpoint can finish. The switchover skips it.",
+        applies: { $0.switchover.run?.phase == .checkpointing && $0.health.isLogBlocked },
+        action: { _ in .update { $0.skipCheckpoint() } })
+
     static let switchoverCheckpoint = Rule(
         name: "switchover-checkpoint", why: "A checkpoint before the switchover keeps the shutdown short.",
         applies: { $0.switchover.run?.phase == .checkpointing && $0.jobs.checkpoint == nil },
@@ -169,6 +176,12 @@ extension Node {
         stepRaft(.beat)
     }
 
+    fileprivate mutating func skipCheckpoint() {
+        if let job = jobs.cancelSwitchoverCheckpoint() { emit(.cancelOrder(job.id)) }
+        switchover.checkpointEnded(shortest: nil, position: nil, at: now)
+        switchover.checkpointBecameStale()
+    }
+
     fileprivate mutating func offerSwitchover(_ document: ClusterDocument, _ text: String) -> Bool {
         switchover.offered(at: now)
         return propose(document, text)
@@ -176,25 +189,26 @@ extension Node {
 
     /// How long a switchover waits for Postgres to stop before matriarch-guard, its parent process, kills it.
     /// With asynchronous replication this is the full `stop_timeout`, because WAL that has not been sent may
-    /// exist nowhere else.
+    /// exist nowhere else. A Postgres that can't write to its log would never finish its shutdown, so it is
+    /// killed once the target has all WAL.
     var switchoverStopTimeout: Duration {
+        if health.isLogBlocked { return Node.shortStopTimeout }
         guard let document, document.durability.isQuorum else { return settings.stopTimeout }
         guard let run = switchover.run, run.expectsSlowShutdown else { return Node.usualStopTimeout }
         // The other standbys suffice without this member, so the shutdown is cut short. Half a second is
         // enough to send the last WAL, which often saves this member from needing a rewind.
-        if isDispensable(for: run.target) { return .milliseconds(500) }
+        if isDispensable(for: run.target) { return Node.shortStopTimeout }
         // If commits on the new primary need this member as a synchronous standby, allow a full shutdown.
         // After a kill they would wait for this member's crash recovery, which takes longer.
         return document.leastAcknowledgements > 0 ? settings.stopTimeout : Node.usualStopTimeout
     }
 
-    /// The switchover target, if replication is synchronous and the shutdown checkpoint is expected to be
-    /// slow; otherwise nil. The shutdown may then be killed at `switchoverStopTimeout`, so the agent first
-    /// waits for this member to flush the WAL.
+    /// The switchover target if the shutdown may be killed at `switchoverStopTimeout`; otherwise nil. The
+    /// agent then first waits for this member to flush the WAL.
     fileprivate var successorOfCutShutdown: Member? {
-        guard let run = switchover.run, run.expectsSlowShutdown, document?.durability.isQuorum == true else {
-            return nil
-        }
+        guard let run = switchover.run,
+            health.isLogBlocked || run.expectsSlowShutdown && document?.durability.isQuorum == true
+        else { return nil }
         return document?.member(run.target)
     }
 
@@ -204,6 +218,7 @@ extension Node {
         document?.standbysLeftBehind(successor: switchover.run?.target) ?? []
     }
 
+    private static let shortStopTimeout = Duration.milliseconds(500)
     private static let usualStopTimeout = Duration.seconds(5)
     private static let reconnectTime = Duration.seconds(5)
     /// The amount of WAL, in bytes, written after the last checkpoint from which the shutdown is expected to

@@ -264,8 +264,7 @@ final class GuardSupervisor {
     /// A suffix for messages that says how many processes the OOM killer has terminated since Postgres
     /// started; empty if there were none.
     private var oomKillSuffix: String {
-        guard let before = killsBefore, let now = OOMKillCounter.kills, now > before else { return "" }
-        return "; meanwhile the kernel's OOM killer terminated \(now - before) of this machine's processes"
+        OOMKillCounter.describeKills(since: killsBefore).map { "; " + $0 } ?? ""
     }
 
     /// Handles a guard that has exited or does not answer. Without the guard, nothing would stop the primary

@@ -45,7 +45,12 @@ final class ProxyLink {
     /// The timer that detects a hanging proxy. It runs while a request for the proxy's state is unanswered.
     private var silence: TimerID?
     private static let hangSeconds = 10
+    /// The proxy that was connected last, with the kernel's count of OOM kills at that time. It is nil after
+    /// the agent has terminated that proxy on purpose.
+    private var known: (process: Int32, kills: UInt64?)?
     var hops: ClientAddressForwarding?
+    var onCrash: (Crash) -> Void = { _ in }
+    var onShortage: (Shortage) -> Void = { _ in }
     /// The handler for the proxy's questions about the primary.
     var onQuestion: ((ProxyQuestion, _ answer: @escaping (ProxyAnswer) -> Void) -> Void)?
 
@@ -83,7 +88,12 @@ final class ProxyLink {
         pause = ProxyLink.shortestPause
         if let timer = silence.take() { loop.cancel(timer) }
         if let timer = recheck.take() { loop.cancel(timer) }
-        guard !isRenewed, let process = client?.proxyProcess else { return }
+        guard let process = client?.proxyProcess else { return }
+        if let former = exchange(&known, with: (process, OOMKillCounter.kills)), former.process != process {
+            let cause = OOMKillCounter.describeKills(since: former.kills)
+            onCrash(Crash(of: .proxy, at: BootClock.now(), cause: cause))
+        }
+        guard !isRenewed else { return }
         guard sidecar.hasOtherSettings(process) else {
             guard ProcessTable.isOutdated(process) else { return }
             isRenewed = true
@@ -96,6 +106,7 @@ final class ProxyLink {
         // The proxy was started with outdated settings, so it is terminated. systemd or this agent then
         // starts it with the new settings.
         Log.notice("restarting the proxy, because its settings have changed")
+        known = nil
         kill(process, SIGTERM)
     }
 
@@ -271,8 +282,20 @@ final class ProxyLink {
         if silence == nil { awaitAnswer(seconds: ProxyLink.hangSeconds) }
         client.askState { [weak self] state in
             if state != nil, let self, let timer = silence.take() { loop.cancel(timer) }
+            if let code = state?.shortage { self?.reportShortage(code) }
             answer(state)
         }
+    }
+
+    private func reportShortage(_ code: Int32) {
+        let (resource, what): (Shortage.Resource, String) =
+            switch code {
+            case EADDRNOTAVAIL: (.ports, "finds no free local port for connections to the servers")
+            case EMFILE, ENFILE: (.descriptors, "can't open more files")
+            default: (.memory, "lacks memory for connections")
+            }
+        let limits = client?.proxyProcess.map { ResourceLimits(of: $0).describe(resource) } ?? ""
+        onShortage(Shortage(resource, "the proxy \(what), so new clients have to wait\(limits)"))
     }
 
     /// Kills the proxy if it does not answer within `seconds`, so that it is restarted. A hanging proxy

@@ -26,6 +26,7 @@ final class Agent {
     let lsnWatch: LSNWatch
     let certificates: CertificateWatch?
     let health: HealthWatch
+    private let paths: PathWatch
     let sampling: MetricsSampler
     let helpers: AgentComponents
     private let credentialFiles: CredentialFiles
@@ -51,7 +52,8 @@ final class Agent {
     init(
         loop: EventLoop, configuration: Configuration, journal: EventJournal, publisher: StatusPublisher,
         network: PeerNetwork, guardKeeper: GuardSupervisor, proxyLink: ProxyLink?, executor: PostgresExecutor,
-        poller: PostgresPoller, writeProbe: WriteProbe, health: HealthWatch, sampling: MetricsSampler,
+        poller: PostgresPoller, writeProbe: WriteProbe, health: HealthWatch, paths: PathWatch,
+        sampling: MetricsSampler,
         clients: ClientFinder, places: LSNWatch, certificates: CertificateWatch?, secret: ClusterSecret?,
         hooks: Hooks, states: StateWriter, directory: StateDirectory, node: Node
     ) throws {
@@ -68,6 +70,7 @@ final class Agent {
         self.lsnWatch = places
         self.certificates = certificates
         self.health = health
+        self.paths = paths
         self.sampling = sampling
         self.states = states
         self.directory = directory
@@ -97,6 +100,9 @@ final class Agent {
         proxyLink?.hops = ClientAddressForwarding(node: local, proxies: helpers.peerProxies) { [local] in
             local.node.linkSecurity
         }
+        proxyLink?.onCrash = { [unowned self] in feed(.crashed($0)) }
+        proxyLink?.onShortage = { [unowned self] in feed(.ranShort($0)) }
+        paths.onChecked = { [unowned self] in feed(.pathsChecked($0)) }
         network.delegate = self
         network.revokes = { [unowned self] in local.document?.isRevoked($1, of: MemberID($0)) ?? false }
         certificates?.onRenewal = { [unowned self] in try renew($0) }
@@ -157,6 +163,7 @@ final class Agent {
         poller.note(isQuorum: node.document?.durability.isQuorum == true)
         poller.note(expectsSwitchover: node.document?.switchover != nil)
         health.want(node.wantsHealthProbes)
+        paths.follow(node)
         let standby = node.standbyForReads(within: local.configuration.proxyReadonlyMaximumLag)
         proxyLink?.routeReads(to: standby, others: node.reachableStandbys(besides: standby))
         helpers.proxyKeys.follow(node.document, accepted: node.linkSecurity)

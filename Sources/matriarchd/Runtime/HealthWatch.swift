@@ -18,22 +18,25 @@ final class HealthWatch {
     private let connection: ConnectionProbe
     private let storage: StorageProbe
     private let space: SpaceProbe
+    private let resources: ResourceProbe
     let readiness: ReadinessWatch
     private let publish: (HealthReport) -> Void
     private var connectionSilence = ProbeFailureTimer()
     private var storageSilence = ProbeFailureTimer()
+    private var logSilence = ProbeFailureTimer()
     private var untold = calmLooks
     private var wasCalm = true
     private var toldPercent: Int?
 
     init(
         loop: EventLoop, connection: ConnectionProbe, storage: StorageProbe, space: SpaceProbe,
-        readiness: ReadinessWatch, publish: @escaping (HealthReport) -> Void
+        resources: ResourceProbe, readiness: ReadinessWatch, publish: @escaping (HealthReport) -> Void
     ) {
         self.loop = loop
         self.connection = connection
         self.storage = storage
         self.space = space
+        self.resources = resources
         self.readiness = readiness
         self.publish = publish
     }
@@ -42,6 +45,7 @@ final class HealthWatch {
         try connection.start()
         try storage.start()
         try space.start()
+        try resources.start()
         try readiness.start()
         pollProbes()
     }
@@ -49,12 +53,14 @@ final class HealthWatch {
     func want(_ isWanted: Bool) {
         connection.thread.want(isWanted)
         storage.thread.want(isWanted)
+        resources.thread.want(isWanted)
     }
 
     private func pollProbes() {
         let report = report(at: BootClock.now())
         readiness.look(report)
-        let isSilent = max(report.connectionSilence, report.storageSilence) > ConnectionProbe.interval * 1.25
+        let silence = max(report.connectionSilence, report.storageSilence, report.logSilence)
+        let isSilent = silence > ConnectionProbe.interval * 1.25
         let isTight = report.disk.map { $0.freeBytes < HealthWatch.tightBytes } ?? false
         space.hurry(isTight)
         let interval = isSilent || isTight ? HealthWatch.closeInterval : HealthWatch.interval
@@ -72,11 +78,14 @@ final class HealthWatch {
         let (disk, isDiskExpected) = storage.thread.now
         connectionSilence.recordObservation(passed: session.passedAt, isExpected: isSessionExpected, at: now)
         storageSilence.recordObservation(passed: disk.passedAt, isExpected: isDiskExpected, at: now)
+        let (logged, isLogExpected) = resources.thread.now
+        logSilence.recordObservation(passed: logged, isExpected: isLogExpected, at: now)
         var report = HealthReport(
             takenAt: now, connectionSilence: connectionSilence.length, storageSilence: storageSilence.length,
             storageError: disk.error, advice: session.advice,
             walFreeBytes: space.walFreeBytes ?? disk.freeBytes)
         (report.damage, report.sessions, report.disk) = (session.damage, session.sessions, space.fullest)
+        if resources.suspectsLog { report.logSilence = logSilence.length }
         report.syncMilliseconds = disk.usualTime?.milliseconds
         if let bytes = disk.segmentBytes { report.walSegmentBytes = bytes }
         return report

@@ -12,6 +12,7 @@ extension AgentProcess {
         try configuration.checkBootstrap()
         var directory = try StateDirectory(
             path: configuration.stateDirectory, runtime: configuration.runtimeDirectory)
+        runs = AgentRunFile(directory: directory.path)
         var settings = try configuration.nodeSettings()
         let loaded = try directory.load(member: settings.member.id)
         for notice in loaded.notices { Log.warning(notice) }
@@ -47,8 +48,8 @@ extension AgentProcess {
                 if let began { reference.agent?.helpers.proxyHandler.committed(began: began) }
             }
         }
-        let health = try health(instance, loop, reference)
         let guardControl = GuardEndpoint(socketPath: keeper.socketPath, session: keeper.session)
+        let health = try health(instance, guardControl, loop, reference)
         let executor = try PostgresExecutor(
             instance: instance, guardEndpoint: guardControl, loop: loop, poller: poller)
         let resolver = try resolver(loop)
@@ -58,7 +59,7 @@ extension AgentProcess {
             network: try network(loop, resolver, proof, loaded.durable.instance, nonce, settings),
             guardKeeper: keeper, proxyLink: try proxyLink(loop, resolver), executor: executor,
             poller: poller, writeProbe: writeProbe, health: health,
-            sampling: sampling(loop, poller, reference),
+            paths: PathWatch(loop: loop, resolver: resolver), sampling: sampling(loop, poller, reference),
             clients: try ClientFinder(instance: instance, loop: loop),
             places: try LSNWatch(instance: instance),
             certificates: try CertificateWatch(proof, instance: instance, loop: loop),
@@ -113,9 +114,9 @@ extension AgentProcess {
             publish: { report in loop.post { to.agent?.feed(.postgresReported(report)) } })
     }
 
-    private func health(_ instance: PostgresInstance, _ loop: EventLoop, _ to: AgentReference) throws
-        -> HealthWatch
-    {
+    private func health(
+        _ instance: PostgresInstance, _ guardControl: GuardEndpoint, _ loop: EventLoop, _ to: AgentReference
+    ) throws -> HealthWatch {
         // The readiness probe skips the proxy's port if a connection pooler is behind the proxy. The pooler
         // would log every probe, because the probe disconnects without logging in.
         let port = configuration.proxyPoolerPort == 0 ? UInt16(clamping: configuration.proxyPort) : 0
@@ -131,9 +132,13 @@ extension AgentProcess {
                 to.agent?.health.readiness.reported(report)
             }
         }
+        let tell: @Sendable (Shortage) -> Void = { shortage in
+            loop.post { to.agent?.feed(.ranShort(shortage)) }
+        }
         return HealthWatch(
-            loop: loop, connection: try ConnectionProbe(instance: instance),
+            loop: loop, connection: try ConnectionProbe(instance: instance, tell: tell),
             storage: try StorageProbe(instance: instance), space: try SpaceProbe(instance: instance),
+            resources: try ResourceProbe(instance: instance, guardEndpoint: guardControl, tell: tell),
             readiness: ReadinessWatch(probe)
         ) { report in
             to.agent?.publisher.note(report)

@@ -94,6 +94,7 @@ extension AgentProcess {
         try agent.sampling.start()
         if configuration.nodeKind == .data { try agent.health.start() }
         agent.feed(.tick)
+        for crash in runs?.crashes ?? [] { agent.feed(.crashed(crash)) }
         keepWatchdogFed(agent.loop)
     }
 

@@ -17,6 +17,7 @@ final class AgentProcess {
     var control: ControlHandler?
     var web: HTTPServer?
     var manager: SystemdNotifier?
+    var runs: AgentRunFile?
     var isStopping = false
     var isReplacing = false
 
@@ -29,6 +30,12 @@ final class AgentProcess {
     /// Runs the agent until it exits, and returns the exit code. The code is 0 after SIGTERM or `matriarch
     /// release`, 78 for a configuration error, and 1 for any other failure.
     func run() -> Int32 {
+        let code = serve()
+        if code == 0 || code == AgentProgram.configurationExit { runs?.recordExit() }
+        return code
+    }
+
+    private func serve() -> Int32 {
         SignalWatch.block(AgentProcess.handledSignals)
         let handover = AgentReexecState.take(from: configuration.runtimeDirectory)
         do {

@@ -91,6 +91,9 @@ public struct StepDigest: Sendable, CustomStringConvertible {
     private static func number(of event: NodeEvent) -> UInt64 {
         switch event {
         case .tick: 1
+        case .ranShort: 17
+        case .crashed: 18
+        case .pathsChecked: 19
         case .received: 2
         case .persisted: 3
         case .stateUnwritten: 4

@@ -36,7 +36,7 @@ struct DiskCleanup {
     ///
     /// - Parameter survey: Receives the description of the disk's contents. It is set as soon as it is known,
     ///   so that the caller has it even if a later step throws.
-    func run(in context: OperationContext, survey: inout String?) throws {
+    func run(in context: OperationContext, survey: inout DiskSurvey?) throws {
         let instance = context.instance
         let session = try context.openSession()
         if let role = plan.onlyWriter {
@@ -49,15 +49,28 @@ struct DiskCleanup {
             try Files.removeTree(instance.unfinishedDirectory)
             if plan.isDataValid { DataDirectory.releasePrevious(instance) }
         }
-        let before = DiskContents(of: instance, onDiskOf: plan.path)
+        let logs = try logPaths(session, in: context)
+        let before = DiskContents(of: instance, onDiskOf: plan.path, logs: logs)
         Deadline.pause(Self.interval)
-        let now = DiskContents(of: instance, onDiskOf: plan.path)
-        survey = try DiskUsageReport(before: before, now: now, context: context, session: session).text()
+        let now = DiskContents(of: instance, onDiskOf: plan.path, logs: logs)
+        survey = try DiskUsageReport(before: before, now: now, context: context, session: session).survey()
         // A checkpoint frees only WAL, and causes extra full-page writes. So it is run only if the WAL is
         // larger than a twentieth of the free space.
         guard plan.checkpoints, try UInt64(now.bytes[.wal] ?? 0) > Files.freeBytes(at: plan.path) / 20 else {
             return
         }
         try session.checkpoint(until: .after(Self.checkpointTimeout)) { !context.cancellation.isCancelled }
+    }
+
+    /// Returns the places to which Postgres' log may go: `log_directory`, the file that is its stderr, and
+    /// the system's log directory. A place that lies within another is left out.
+    private func logPaths(_ session: Connection, in context: OperationContext) throws -> [String] {
+        let instance = context.instance
+        let setting = try session.query("show log_directory", until: context.deadline).value ?? "log"
+        let output = Postmaster.find(instance).map { ["/proc/\($0.entry.pid)/fd/2"] } ?? []
+        let places = [setting.hasPrefix("/") ? setting : instance.data(setting), "/var/log"] + output
+        let data = (Files.resolved(instance.dataDirectory) ?? "") + "/"
+        let paths = Set(places.compactMap(Files.resolved)).filter { !data.hasPrefix($0 + "/") }
+        return paths.filter { path in !paths.contains { path.hasPrefix($0 + "/") } }.sorted()
     }
 }

@@ -1,13 +1,14 @@
 internal import Glibc
 internal import Platform
 
-/// A snapshot of how much space tables, WAL, temporary files and other files use on one file system.
+/// A snapshot of how much space tables, WAL, temporary files, logs and other files use on one file system.
 struct DiskContents {
     enum Kind: String, CaseIterable {
         case tables = "tables and indexes"
         case wal = "WAL"
         case temporary = "temporary files"
         case kept = "kept old directories"
+        case log = "log files"
         case other = "other files"
     }
 
@@ -25,6 +26,8 @@ struct DiskContents {
     /// The paths of the old data directories on this file system that the agent has kept, such as the data
     /// from before a clone.
     private(set) var kept: [String] = []
+    /// The paths of the log files and log directories on this file system, the largest first.
+    private(set) var logs: [String] = []
     private var device: dev_t?
 
     /// The number of bytes that removing the member's current data would free on this file system.
@@ -32,7 +35,9 @@ struct DiskContents {
 
     /// Measures the file system that contains `path`. Postgres creates and removes files during the scan, so
     /// an unreadable file is not an error. Its space is counted as `Kind.other`.
-    init(of instance: PostgresInstance, onDiskOf path: String) {
+    ///
+    /// - Parameter logs: The absolute paths of the log files and log directories. None may contain another.
+    init(of instance: PostgresInstance, onDiskOf path: String, logs: [String] = []) {
         device = Self.status(of: path + "/.")?.st_dev
         addDatabases(in: instance.data("base"), tablespace: "0")
         for space in (try? Tablespace.linked(from: instance.dataDirectory)) ?? [] {
@@ -46,6 +51,9 @@ struct DiskContents {
             bytes[.kept, default: 0] += size
             if size > 0 { kept.append(directory) }
         }
+        let sizes = logs.map { (path: $0, bytes: size(of: $0)) }.filter { $0.bytes > 0 }
+        bytes[.log] = sizes.reduce(0) { $0 + $1.bytes }
+        self.logs = sizes.sorted { $0.bytes > $1.bytes }.map(\.path)
         let used = Int64(clamping: (try? Files.space(at: path).used) ?? 0)
         bytes[.other] = max(0, used - bytes.values.reduce(0, +))
     }

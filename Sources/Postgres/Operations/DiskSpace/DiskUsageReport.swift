@@ -1,4 +1,5 @@
 internal import Platform
+internal import Supervision
 
 /// Describes for the operator what uses the space on a disk and what is growing, by comparing two snapshots
 /// of the disk's contents.
@@ -13,7 +14,7 @@ struct DiskUsageReport {
 
     /// Returns the description of the disk's contents. The kinds of files that are growing are listed first,
     /// and the others follow by size.
-    func text() throws -> String {
+    func survey() throws -> DiskSurvey {
         let kinds = DiskContents.Kind.allCases.map { kind in
             let (size, grown) = (now.bytes[kind] ?? 0, (now.bytes[kind] ?? 0) - (before.bytes[kind] ?? 0))
             return (kind: kind, grown: grown >= Self.leastBytes ? grown : 0, size: size)
@@ -27,7 +28,10 @@ struct DiskUsageReport {
             return "\(size.byteSize) of \(kind.rawValue)\(growth)"
                 + (try detail(kind).map { " (\($0))" } ?? "")
         }
-        return "The disk holds " + parts.joined(separator: "; ")
+        return DiskSurvey(
+            "The disk holds " + parts.joined(separator: "; "),
+            isMostlyLog: shown.max { $0.size < $1.size }?.kind == .log
+                || shown.first.map { $0.kind == .log && $0.grown > 0 } == true)
     }
 
     private func detail(_ kind: DiskContents.Kind) throws -> String? {
@@ -35,6 +39,7 @@ struct DiskUsageReport {
         case .tables: try describeTopRelation()
         case .wal: try walHolder()
         case .kept: now.kept.joined(separator: ", ")
+        case .log: "in " + now.logs.joined(separator: ", ")
         case .temporary, .other: nil
         }
     }

@@ -72,6 +72,9 @@ struct ClientCheck {
                 .login, reason,
                 remedy: "close some sessions, use a connection pooler, or raise max_connections")
         }
+        if let resource = error.shortage {
+            return ReadinessFault(.login, reason, remedy: resource.remedy(on: member))
+        }
         if error.isDamage {
             return ReadinessFault(
                 .login, reason, remedy: "`matriarch reinit \(member)`", barsClients: isCertain)

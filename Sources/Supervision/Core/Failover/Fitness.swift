@@ -181,6 +181,8 @@ extension Node {
         // A cluster's only voter is never ruled out. No other member could take over, and this member must be
         // ready to run the primary as soon as its disk recovers.
         if isAlone { return nil }
+        // A blocked log counts before it counts as a hang, because a promotion would block too.
         return unkillable ?? hang ?? startObstacle
+            ?? (health.isLogBlocked ? "Postgres can't write to its log" : nil)
     }
 }

@@ -224,7 +224,9 @@ extension Node {
     var mustGiveUpPrimaryRole: Bool {
         guard let run = leadership?.primary, jobs.foreground == nil else { return false }
         if run.isStoppedOnPurpose, run.restarts == 0 { return false }
-        if run.diedAt != nil, !fence.isPostgresAlive, !breaksLoop, canBeSucceeded { return true }
+        if run.diedAt != nil, !fence.isPostgresAlive, health.isHandoverDue || !breaksLoop && canBeSucceeded {
+            return true
+        }
         // In a crash loop that a failover would not cure, Postgres is restarted after every crash, so only
         // starts that fail count towards the limit.
         let attempts = breaksLoop ? jobs.failureCount(of: .startPrimary) : run.restarts

@@ -14,9 +14,6 @@ struct PrimaryTermState: Sendable {
     /// The number of the Raft heartbeat round that announced the death of Postgres to the other members; nil
     /// if there was no such announcement.
     private(set) var closingRound: UInt64?
-    /// When this primary was last seen to have the fault that is stored in `Health.primaryFault`; nil if it
-    /// has not had that fault in this term, or has recovered.
-    private(set) var lastFaultAt: Instant?
     /// Whether the last checkpoint that the agent requested in this term succeeded.
     private(set) var isCheckpointed = false
     /// Whether Postgres kept running as the primary from an earlier term into this one.
@@ -43,8 +40,6 @@ struct PrimaryTermState: Sendable {
         openedAt = nil
     }
     mutating func announcedDeath(in round: UInt64?) { closingRound = round }
-    mutating func faultSeen(at now: Instant) { lastFaultAt = now }
-    mutating func faultOver() { lastFaultAt = nil }
 
     func checkInvariants() {
         if let openedAt, let diedAt {

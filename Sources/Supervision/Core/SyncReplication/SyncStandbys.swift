@@ -182,6 +182,9 @@ extension Node {
         // reconnect once the majority is back.
         guard keepsSyncStandbys, !renewals.isOverdue(at: now), let syncSet = document?.durability.target
         else { return false }
+        // A primary that has refused the agent's query has not said which standbys are connected. A primary
+        // that is about to hand over needs the standbys to remain synchronous, so that one can take over.
+        if postgres.report?.error != nil || health.isHandoverDue { return false }
         return syncSet.members.count { $0 != me && isConnected($0) } < syncSet.acknowledgements
     }
 

@@ -98,21 +98,25 @@ extension Node {
             limit: view.diskLimit)
     }
 
-    /// The value that `fullDisk` should have in the replicated cluster state: the disk because of which
-    /// writes must be refused, or nil if writes are allowed. The current value is kept until the primary has
-    /// measured its own disk.
-    fileprivate var wantedFullDisk: FullDisk? {
-        guard let document, let limit = view.diskLimit else { return nil }
-        guard let own = ownFullness else { return document.fullDisk }
-        let standbys = document.members.compactMap { member -> DiskLimitMargin? in
-            guard member.id != me, member.region == document.primaryRegion, isReachable(member.id),
+    private var standbyFullness: [DiskLimitMargin] {
+        (document?.members ?? []).compactMap { member in
+            guard member.id != me, member.region == document?.primaryRegion, isReachable(member.id),
                 let heard = peers.report(of: member.id)?.report, heard.dataState == .valid,
                 heard.holdsReplacedData != true
             else { return nil }
             return DiskLimitMargin(
-                of: member.id, percent: heard.diskPercent, walFreeBytes: heard.walFreeBytes, limit: limit)
+                of: member.id, percent: heard.diskPercent, walFreeBytes: heard.walFreeBytes,
+                limit: view.diskLimit)
         }
-        let near = (standbys + [own]).filter { $0.margin <= Node.sharedMargin }
+    }
+
+    /// The value that `fullDisk` should have in the replicated cluster state: the disk because of which
+    /// writes must be refused, or nil if writes are allowed. The current value is kept until the primary has
+    /// measured its own disk.
+    fileprivate var wantedFullDisk: FullDisk? {
+        guard let document, view.diskLimit != nil else { return nil }
+        guard let own = ownFullness else { return document.fullDisk }
+        let near = (standbyFullness + [own]).filter { $0.margin <= Node.sharedMargin }
         let fullest = near.count < 2 ? own : near.reduce(own) { $1.margin < $0.margin ? $1 : $0 }
         if let known = document.fullDisk { return fullest.margin >= Node.writableMargin ? nil : known }
         return fullest.margin <= 0 ? fullest.disk : nil
@@ -148,6 +152,31 @@ extension Node {
             let time = Duration.seconds(1).scaled(by: seconds)
             text += "; at this rate it reaches disk_read_only_at (\(limit)%) in \(time.roughly)"
         }
-        return survey.isEmpty ? text : "\(text). \(survey)"
+        return survey.text.isEmpty ? text : "\(text). \(survey.text)"
+    }
+
+    var fillingDisk: Problem? {
+        guard let diskWarning else { return nil }
+        let isLog = space.survey?.isMostlyLog == true
+        let otherwise =
+            "if WAL is held for a slot, get the slot's consumer to catch up (drop a slot only if its "
+            + "consumer is gone for good). If WAL is held for the archive, fix archiving. Otherwise "
+            + DiagnosticFinding.fullDiskRemedy
+        var problem = Problem.alarm(
+            .diskFilling, of: me.name, "\(me): \(diskWarning)",
+            remedy: isLog ? DiskSurvey.logRemedy : otherwise)
+        if isLog { problem.stage = DiskSurvey.logStage }
+        return problem
+    }
+
+    /// The possible targets of a switchover, if every standby's disk is far from the limit. Otherwise the
+    /// list is empty, because the cluster would stay read-only after the switchover.
+    var roomierSuccessors: [MemberID] {
+        let standbys = standbyFullness
+        guard standbys.allSatisfy({ $0.margin > Node.sharedMargin }) else { return [] }
+        return successors.filter { member in
+            standbys.contains { $0.disk.member == member } && !hasMuchToReplay(member)
+                && slotsLeft(behindBy: member) == nil
+        }
     }
 }

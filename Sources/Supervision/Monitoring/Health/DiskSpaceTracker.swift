@@ -58,6 +58,24 @@ public struct DiskCleanupPlan: Hashable, Codable, Sendable {
     public var source: Upstream?
 }
 
+/// What a disk cleanup has found out about the contents of a disk.
+public struct DiskSurvey: Hashable, Codable, Sendable {
+    /// A description for the operator of what uses the space and what is growing.
+    public var text: String
+    /// Whether log files use the most space, or grow fastest.
+    public var isMostlyLog: Bool
+
+    /// The `stage` of the alarm `disk-filling` while `isMostlyLog` is true.
+    static let logStage = "log"
+    static let logRemedy =
+        "delete or move old log files, and find out what fills the server log (log_statement, "
+        + "log_min_duration_statement, or a repeated error). No table needs to be dropped"
+
+    public init(_ text: String, isMostlyLog: Bool = false) {
+        (self.text, self.isMostlyLog) = (text, isMostlyLog)
+    }
+}
+
 /// Tracks the usage and growth rate of this member's fullest disk, and schedules the cleanups that free space
 /// on it (protocol: A disk that fills).
 struct DiskSpaceTracker: Sendable {
@@ -77,9 +95,9 @@ struct DiskSpaceTracker: Sendable {
     /// Whether this member saves space by retaining as little WAL as possible. This stays true longer than
     /// `isFilling`, because the saving itself may be what made `isFilling` false.
     private(set) var isSaving = false
-    /// The last cleanup's description of what is using the disk. It is empty if that cleanup failed, and nil
-    /// before the first cleanup.
-    private(set) var survey: String?
+    /// The last cleanup's description of what is using the disk. Its text is empty if that cleanup failed,
+    /// and nil before the first cleanup.
+    private(set) var survey: DiskSurvey?
     var full = FullDiskCloneState()
     private var lastRound: (end: Instant, took: Duration)?
     private var lastCheckpoint: Instant?
@@ -108,8 +126,8 @@ struct DiskSpaceTracker: Sendable {
         if !isFilling { (survey, lastRound, lastCheckpoint) = (nil, nil, nil) }
     }
 
-    mutating func roundEnded(_ plan: DiskCleanupPlan, finding: String?, begun: Instant, at now: Instant) {
-        (survey, lastRound) = (finding ?? "", (now, now - begun))
+    mutating func roundEnded(_ plan: DiskCleanupPlan, finding: DiskSurvey?, begun: Instant, at now: Instant) {
+        (survey, lastRound) = (finding ?? DiskSurvey(""), (now, now - begun))
         if plan.checkpoints { lastCheckpoint = now }
     }
 

@@ -55,8 +55,13 @@ extension Node {
     }
 
     /// Whether this primary's recorded fault has occurred on `loopLength` consecutive primaries.
-    var isInFailoverLoop: Bool {
-        leadership?.primary.lastFaultAt != nil && health.primaryFault?.count ?? 0 >= Node.loopLength
+    var isInFailoverLoop: Bool { ownFault?.count ?? 0 >= Node.loopLength }
+
+    /// The recorded fault, if this member has remained the primary since it occurred. A new Raft term, as
+    /// after a suspension, does not change that.
+    private var ownFault: PrimaryFault? {
+        guard let fault = health.primaryFault, isPrimaryOnRecord else { return nil }
+        return fault.timeline == view.lineage?.timeline ? fault : nil
     }
 
     /// The description of the failover loop for `matriarch status` and for the alarm, or nil while there is
@@ -81,8 +86,8 @@ extension Node {
     mutating func watchPrimaryFaults() {
         guard let startedAt = leadership?.startedAt, let lineage = view.lineage else { return }
         guard let kind = inheritableFault else { return forgetFault() }
-        let isKnown = leadership?.primary.lastFaultAt != nil && health.primaryFault?.kind == kind.rawValue
-        leadership?.primary.faultSeen(at: now)
+        let isKnown = ownFault?.kind == kind.rawValue
+        health.faultSeen(at: now)
         if isKnown { return }
         let isSuccessor = lineage.epoch == raft.term && now - startedAt < Node.probation
         let before = isSuccessor ? faultsBefore(lineage, of: kind) : 0
@@ -102,10 +107,9 @@ extension Node {
 
     private mutating func forgetFault() {
         guard health.primaryFault != nil, isOpen else { return }
-        if isInFailoverLoop, let last = leadership?.primary.lastFaultAt, now - last < Node.probation {
+        if isInFailoverLoop, let last = health.lastFaultAt, now - last < Node.probation {
             return
         }
         health.primaryRecovered()
-        leadership?.primary.faultOver()
     }
 }

@@ -34,7 +34,7 @@ extension Node {
     /// is not running.
     var hang: String? {
         guard fence.isPostgresAlive, suspendedUntil == nil, !health.isHaltedByGuard else { return nil }
-        if let hang = storageHang ?? damage { return hang }
+        if let hang = storageHang ?? logStall ?? damage { return hang }
         // Postgres is reported as unresponsive only after a poll has already waited for half of the default
         // `hang_timeout`. So this code waits only for the amount by which the configured timeout exceeds the
         // default.
@@ -44,7 +44,10 @@ extension Node {
             return "Postgres does not answer the agent's queries"
                 + (postgres.report?.error.map { ": \($0)" } ?? "")
         }
+        // Open sessions still answer at this point. If a shortage explains why new connections do not,
+        // Postgres does not hang.
         guard let silence = freshHealth?.connectionSilence, silence >= settings.hangTimeout,
+            !shortages.silencesLogins(at: now),
             now - max(fence.wokeAt ?? .distantPast, health.haltEndedAt) >= settings.hangTimeout
         else {
             return nil

@@ -7,6 +7,8 @@ extension Node {
         // At the end of a suspension the guard disarms itself, and only then kills Postgres.
         let isBeingKilled = health.isHaltedByGuard && fence.isPostgresAlive && fence.armedEpoch == nil
         health.observe(isHaltedByGuard: suspendedUntil != nil || isBeingKilled, at: now)
+        watchLog()
+        watchImpairment()
         watchPrimaryFaults()
         watchDiskSpace()
     }

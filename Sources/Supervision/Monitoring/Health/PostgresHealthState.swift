@@ -27,6 +27,13 @@ struct PostgresHealthState: Sendable {
     /// The last crash or hang that this member had as the primary. It is nil if there was none, or if the
     /// primary has recovered.
     private(set) var primaryFault: PrimaryFault?
+    /// When this member was last seen to have `primaryFault`; nil if there is no such fault.
+    private(set) var lastFaultAt: Instant?
+    /// Whether Postgres has been unable to write to its log for some seconds. It can then finish neither a
+    /// checkpoint nor a shutdown, because both write log messages.
+    private(set) var isLogBlocked = false
+    /// Whether this primary has a fault because of which it is about to hand its role to another member.
+    private(set) var isHandoverDue = false
     private(set) var stalledStart: StalledStart?
     /// The time since which Postgres has been shutting down without a request from this agent, or nil if no
     /// such shutdown is in progress.
@@ -49,7 +56,11 @@ struct PostgresHealthState: Sendable {
     mutating func sampled(_ sample: HealthCheckSample) { self.sample = sample }
 
     mutating func primaryFailed(_ fault: PrimaryFault) { primaryFault = fault }
-    mutating func primaryRecovered() { primaryFault = nil }
+    mutating func faultSeen(at now: Instant) { lastFaultAt = now }
+    mutating func primaryRecovered() { (primaryFault, lastFaultAt) = (nil, nil) }
+
+    mutating func observe(isLogBlocked: Bool) { self.isLogBlocked = isLogBlocked }
+    mutating func observe(isHandoverDue: Bool) { self.isHandoverDue = isHandoverDue }
 
     /// Records that Postgres is still starting. The stall timer is reset only when replay reaches a later WAL
     /// segment, so the timer keeps running across restarts of Postgres that make no progress.

@@ -3,8 +3,8 @@ import Consensus
 /// The latest results of the write probe, a test write that the agent commits on the local primary every
 /// second (protocol: Writable).
 ///
-/// The primary is reported as writable only if it has a valid lease and the probe succeeds. None of the
-/// agent's decision rules reads these results.
+/// The primary is reported as writable only if it has a valid lease and the probe succeeds. A
+/// stalled probe alone never causes a failover.
 struct WriteProbeState: Hashable, Sendable {
     /// How long a successful probe stays valid, counted from its start. The value is one probe interval plus
     /// one probe timeout.

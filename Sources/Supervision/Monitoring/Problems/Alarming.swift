@@ -214,6 +214,8 @@ extension Node {
         {
             text =
                 "the replication slot \(slot) has been invalidated, so the alarm slot-lost replaces this one"
+        } else if problem.isOf(.resourceExhausted) || problem.isOf(.restartLoop), let part = problem.part {
+            text = "the alarm \(problem.kind) (\(part)) for \(subject) is cleared"
         } else if kind == .readyAgain, alarms.raised.contains(where: { $0.problem.isOf(.notReady) }) {
             (kind, text) = (.resolved, "\(subject) passes the \(problem.part ?? "") readiness check again")
         }

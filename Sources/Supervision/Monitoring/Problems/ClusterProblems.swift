@@ -40,16 +40,25 @@ extension StatusReport {
     public var isInService: Bool { writable || followsSource }
 
     var outageProblems: [Problem] {
-        let full = readOnly.map {
-            Problem.alarm(
-                .diskReadOnly, "applications' writes are refused (disk_read_only_at): \($0)",
-                remedy:
-                    "enlarge the disks, or free space. New sessions of the operator role (`matriarch "
-                    + "connect`) can still write, so you can drop unneeded tables; DELETE frees no space. "
-                    + "If WAL fills the disks, repair WAL archiving or the consumer of the lagging "
-                    + "replication slot")
+        [isInService ? nil : outage, readOnly.map(readOnlyProblem)].compactMap { $0 }
+    }
+
+    private func readOnlyProblem(_ disk: FullDisk) -> Problem {
+        let cause = "applications' writes are refused (disk_read_only_at): \(disk)"
+        let found = members.first { $0.name == disk.member.name }?.found ?? []
+        if found.contains(where: { $0.isOf(.diskFilling) && $0.stage == DiskSurvey.logStage }) {
+            return .alarm(
+                .diskReadOnly, cause + ", mostly because of log files",
+                remedy: DiskSurvey.logRemedy + ". If a standby's disk has room, `matriarch switchover` "
+                    + "brings writes back at once")
         }
-        return [isInService ? nil : outage, full].compactMap { $0 }
+        return .alarm(
+            .diskReadOnly, cause,
+            remedy:
+                "enlarge the disks, or free space. New sessions of the operator role (`matriarch "
+                + "connect`) can still write, so you can drop unneeded tables; DELETE frees no space. "
+                + "If WAL fills the disks, repair WAL archiving or the consumer of the lagging "
+                + "replication slot")
     }
 
     private var outage: Problem? {

@@ -7,11 +7,6 @@ extension Node {
     /// Starting Postgres takes less time, and so do the steps between a failover and a run of pg_rewind.
     private static let idlenessDelay = Duration.seconds(40)
 
-    private static let fillingDiskRemedy =
-        "if WAL is held for a slot, get the slot's consumer to catch up (drop a slot only if its consumer "
-        + "is gone for good). If WAL is held for the archive, fix archiving. Otherwise "
-        + DiagnosticFinding.fullDiskRemedy
-
     /// The problems that this member currently detects on itself. This property is evaluated for every event
     /// that the agent handles, so it avoids building strings while there is no problem.
     var localProblems: [Problem] {
@@ -27,13 +22,17 @@ extension Node {
                 ? unusableDataRemedy
                 : "move that directory away, or point data_directory elsewhere")
         add(.walSpaceLow, health.report.flatMap { $0.isSpaceScarce ? scarcity($0) : nil }, room)
-        add(.diskFilling, diskWarning, Node.fillingDiskRemedy)
+        if let fillingDisk { found.append(fillingDisk) }
+        found += shortageProblems + restartProblems
+        if let packetProblem { found.append(packetProblem) }
         add(
             .failoverLoop, loopAdvice,
             "find the cause in the server log (`journalctl -u matriarch-guard`) on \(me) and on the "
                 + "former primaries")
+        // The alarm `resource-exhausted` reports a hang that the log causes.
+        let hung = storageHang ?? (logStall == nil ? hang : nil)
         add(
-            .postgresHung, (hang ?? storageHang).map { isCurrentPrimary ? "\($0); \(hangOutcome)" : $0 },
+            .postgresHung, hung.map { isCurrentPrimary ? "\($0); \(hangOutcome)" : $0 },
             "check the disk on \(me) (dmesg, iostat), and look for processes in state D or T")
         let isStuck = jobs.failureCount(of: .configure) >= PostgresJobs.startAttempts
         add(.postgresFails, postgresFailure ?? failedPromotion ?? (isStuck ? openingObstacle : nil), log)

@@ -116,7 +116,9 @@ extension Problem {
     /// is already reported as a problem of another kind are skipped.
     public static func of(_ all: [ReadinessFault], on member: String) -> [Problem] {
         of(
-            each: all.filter { ![.agent, .role, .pending, .postgres, .state].contains(where: $0.isOf) },
+            each: all.filter {
+                ![.agent, .role, .pending, .postgres, .state, .stability].contains(where: $0.isOf)
+            },
             on: member)
     }
 

@@ -19,6 +19,8 @@ public enum ProblemKind: String, CaseIterable, Sendable {
     case walSpaceLow = "wal-space-low"
     case diskFilling = "disk-filling"
     case failoverLoop = "failover-loop"
+    case resourceExhausted = "resource-exhausted"
+    case restartLoop = "restart-loop"
     case postgresHung = "postgres-hung"
     case postgresFails = "postgres-fails"
     case stateUnwritten = "state-unwritten"
@@ -137,13 +139,23 @@ public enum ProblemKind: String, CaseIterable, Sendable {
                 endEvent: .diskSpaceAgain, endText: { "the disks of \($0) have free space again" })
         case .failoverLoop:
             ProblemDefinition(
-                topic: "member", causes: [.postgresHung, .postgresFails] + Self.failure, scope: .ordinary,
-                begins: .whenFound, ends: .whenNotFound,
+                topic: "member", causes: [.restartLoop, .postgresHung, .postgresFails] + Self.failure,
+                scope: .ordinary, begins: .whenFound, ends: .whenNotFound,
                 endEvent: .failoverLoopOver,
                 endText: {
                     "the alarm about repeated Postgres failures on \($0) is cleared, and the normal "
                         + "failover rules apply"
                 })
+        case .resourceExhausted:
+            ProblemDefinition(
+                topic: "resources", causes: [.postgresFails] + Self.failure, scope: .shutdownObstacle,
+                begins: .whenFound, ends: .whenNotFound,
+                endEvent: .resolved, endText: clearedText)
+        case .restartLoop:
+            ProblemDefinition(
+                topic: "member", causes: Self.failure, scope: .ordinary, begins: .whenFound,
+                ends: .whenNotFound,
+                endEvent: .resolved, endText: clearedText)
         case .postgresHung:
             ProblemDefinition(
                 topic: "member", causes: [.postgresHung, .postgresFails] + Self.failure,

@@ -74,9 +74,10 @@ extension Node {
     /// Updates the list of faults that make this member not ready. This is called once for each event that
     /// the node handles, before the decision rules are evaluated.
     mutating func evaluateReadiness() {
-        guard let found = readiness.found else { return readiness.judged(settings.faults, at: now) }
+        let standing = stabilityFault.map { settings.faults + [$0] } ?? settings.faults
+        guard let found = readiness.found else { return readiness.judged(standing, at: now) }
         let own = found.filter { (!$0.isOf(.proxy) || triesProxy) && !isSharedServiceOutage($0) }
-        readiness.judged(own + replicationFaults + knownFaults + settings.faults, at: now)
+        readiness.judged(own + replicationFaults + knownFaults + standing, at: now)
     }
 
     /// The faults of this member that follow from failed replication connections. A failed connection

@@ -21,6 +21,7 @@ struct AnnouncementState: Sendable {
         var isProven: Bool
         var areCollationsUnchecked: Bool
         var raised: [Problem.Key]?
+        var paths: [PathCheck]?
     }
 
     private var route: Route?

@@ -15,7 +15,8 @@ extension Node {
             diskPercent: space.isFilling ? health.report?.disk?.percent : nil, upgrade: upgradeProgress,
             position: view.upgrade?.phase == .stopping ? postgres.report?.position : nil,
             notReady: readiness.verdict, isProven: readiness.isProven(at: now),
-            areCollationsUnchecked: areCollationsUnchecked(on: me), raised: alarms.ownKeys)
+            areCollationsUnchecked: areCollationsUnchecked(on: me), raised: alarms.ownKeys,
+            paths: pathsToReport)
         guard announcer.changed(news: news) else { return }
         var envelope = PeerMessage(cluster: clusterID, body: .news)
         envelope.report = ownReport()

@@ -31,6 +31,9 @@ extension Node {
         if let target = status.switchoverTo {
             return "\(primary) is the primary and is switching over to \(target)"
         }
+        if let disk = status.readOnly {
+            return "\(primary) is the primary, but refuses applications' writes, because \(disk)"
+        }
         return "\(primary) is the primary " + (status.writable ? "and accepts writes" : "but is not writable")
     }
 

@@ -47,6 +47,7 @@ extension Node {
         report.walFreeBytes = health.report?.walFreeBytes
         report.diskPercent = health.report?.disk?.percent
         report.syncMilliseconds = health.report?.syncMilliseconds
+        report.paths = pathsToReport
         report.holdsReplacedData = health.report?.disk?.holdsReplacedData
         if let pending = postgres.report?.pendingRestart, !pending.isEmpty { report.pendingRestart = pending }
         if let job = jobs.foreground, job.order.kind == .clone, !job.isWaiting { report.copying = true }
