@@ -58,8 +58,16 @@ public enum Files {
     /// A write of less than one memory page is atomic as long as the machine does not crash: it is a single
     /// `pwrite`, which completes even if the process is killed.
     public static func overwrite(_ path: String, _ bytes: [UInt8], mode: UInt32 = 0o600) throws(SystemError) {
-        let fd = try system("open", path) { open(path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, mode) }
+        let fd = try openForOverwriting(path, mode: mode)
         defer { Glibc.close(fd) }
+        try overwrite(bytes, in: fd, path)
+    }
+
+    static func openForOverwriting(_ path: String, mode: UInt32) throws(SystemError) -> Int32 {
+        try system("open", path) { open(path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, mode) }
+    }
+
+    static func overwrite(_ bytes: [UInt8], in fd: Int32, _ path: String) throws(SystemError) {
         let written = try system("pwrite", path) { pwrite(fd, bytes, bytes.count, 0) }
         guard written == bytes.count else { throw SystemError(call: "pwrite", code: EIO, detail: path) }
     }

@@ -19,6 +19,18 @@ struct FilesTests {
         #expect(!Files.exists(path))
     }
 
+    @Test func anOpenFileIsWrittenUnderItsNameAfterItWasRemovedOrReplaced() throws {
+        let directory = try TemporaryDirectory()
+        let file = OpenFile("\(directory.path)/promise")
+        try file.overwrite(Array("one".utf8))
+        try Files.removeDurably(file.path)
+        try file.overwrite(Array("two".utf8))
+        #expect(try Files.readText(file.path) == "two")
+        try Files.replace(file.path, "old")
+        try file.overwrite(Array("new".utf8))
+        #expect(try Files.readText(file.path) == "new")
+    }
+
     @Test func aFailedReplaceLeavesTheOldFileAndSaysWhereItFailed() throws {
         let directory = try TemporaryDirectory()
         let error = #expect(throws: SystemError.self) {

@@ -49,6 +49,25 @@ struct HangTests {
         #expect(cluster.violation == nil)
     }
 
+    @Test func aNewTermDoesNotEndTheProtectionOfALoop() throws {
+        let cluster = Cluster(3) { ($0.synchronousMode, $0.suspendsPrimary) = (.automatic, true) }
+        for _ in 1...Node.loopLength {
+            expectWhole(cluster, within: .seconds(60))
+            cluster.hangPostmaster(try #require(cluster.primary))
+            cluster.run(for: .seconds(25))
+        }
+        let (third, term) = (try #require(cluster.primary), cluster.highestTerm)
+        cluster.machine(third).postgres.hangs = false
+        for machine in cluster.world.machines { cluster.isolate(machine.id) }
+        cluster.run(for: .seconds(8))
+        cluster.heal()
+        cluster.run(for: .seconds(10))
+        try #require(cluster.primary == third && cluster.highestTerm > term)
+        cluster.hangPostmaster(third)
+        cluster.run(for: .seconds(30))
+        #expect(cluster.primary == third)
+    }
+
     @Test func hangsWithAHealthyTimeBetweenThemAreNoLoop() throws {
         let cluster = cluster(hangFailover: true)
         for _ in 1...Node.loopLength {

@@ -121,7 +121,7 @@ extension ClusterNode {
             return try limit("nproc", of: .postmaster, to: 1)
         }
         let group = Scarcity.processGroups + Throttle.name(of: directory)
-        try Files.makeDirectory(group)
+        try Files.makeDirectory(group, mode: 0o755)
         func write(_ text: String, to file: String) throws {
             try Files.overwrite("\(group)/\(file)", Array(text.utf8))
         }

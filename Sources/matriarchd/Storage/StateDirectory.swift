@@ -21,11 +21,13 @@ struct StateDirectory {
     let runtime: String
     private(set) var file: TwoSlotFile
     private let lock: FileLock
+    private let promiseFile: OpenFile
     private let boot: String
 
     init(path: String, runtime: String) throws {
         self.path = path
         self.runtime = runtime
+        promiseFile = OpenFile(runtime + "/promise.json")
         // Every user may enter the runtime directory, because the control socket checks permissions itself.
         let places: [(key: String, path: String, mode: UInt32)] = [
             ("state_directory", path, 0o700), ("runtime_directory", runtime, 0o755),
@@ -145,12 +147,10 @@ struct StateDirectory {
         var promise: Promise?
     }
 
-    private var promisePath: String { "\(runtime)/promise.json" }
-
     /// Returns the stored promise, or nil if there is none from the current boot. A promise from an earlier
     /// boot is meaningless, because its times refer to the boot clock.
     private func readPromise() -> Promise? {
-        guard let bytes = try? Files.readAll(promisePath, limit: 4096),
+        guard let bytes = try? Files.readAll(promiseFile.path, limit: 4096),
             let file = JSON.read(PromiseFile.self, from: bytes),
             file.boot == boot
         else { return nil }
@@ -162,11 +162,11 @@ struct StateDirectory {
     private static let promiseBytes = 1024
 
     /// Overwrites the promise file in tmpfs, without fsync. This happens at each heartbeat. The write needs
-    /// no new space, so the member can still vote when the file system is full.
+    /// no new space and no new descriptor, so the member can still vote when it has run out of either.
     func store(_ promise: Promise?) throws {
         let text = try JSONEncoder().encode(PromiseFile(boot: boot, promise: promise))
         precondition(text.count <= Self.promiseBytes, "a promise of \(text.count) bytes")
         let blanks = [UInt8](repeating: UInt8(ascii: " "), count: Self.promiseBytes - text.count)
-        try Files.overwrite(promisePath, Array(text) + blanks, mode: 0o600)
+        try promiseFile.overwrite(Array(text) + blanks)
     }
 }
