@@ -30,6 +30,14 @@ public enum ProcessUsage {
     /// between blocks that are still in use.
     public static func trimHeap() { clinux_trim_heap() }
 
+    /// Whether this process can't open a file at this moment, because it or the machine has no free
+    /// descriptor.
+    public static var lacksDescriptors: Bool {
+        let fd = open("/", O_RDONLY | O_CLOEXEC)
+        if fd >= 0 { close(fd) }
+        return fd < 0 && (errno == EMFILE || errno == ENFILE)
+    }
+
     /// Raises this process's soft limit on open file descriptors to its hard limit.
     ///
     /// - Returns: The limit that is now in effect, or nil if the limit cannot be read.

@@ -163,8 +163,8 @@ extension RulePhase {
         RulePhase(
             "clone or rewind", assumes: [.holdsData, .hasUpstreamOnRecord],
             [
-                .reinitialize, .clone, .stopForClone, .awaitClone, .stopForRewind, .rewind, .tornRewind,
-                .markCloning,
+                .reinitialize, .awaitStableAgent, .clone, .stopForClone, .awaitClone, .stopForRewind, .rewind,
+                .tornRewind, .markCloning,
             ]),
         RulePhase(
             "check the WAL for divergence", assumes: [.dataIsComplete],

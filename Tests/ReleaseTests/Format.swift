@@ -29,6 +29,8 @@ struct Format: Sendable, CustomTestStringConvertible {
         Format(name: "settings-wish", type: SettingsProposal.self),
         Format(name: "settings-trial", type: SettingsTestResult.self),
         Format(name: "access-trial", type: AccessRulesTestResult.self),
+        Format(name: "hook-call", type: DelegatedAlarmCall.self),
+        Format(name: "hook-call-answer", type: Bool.self),
         Format(name: "member-setting", type: MemberSetting.self),
         Format(name: "session-page", type: SessionListPage.self),
         Format(name: "hook-test", type: HookTestResult.self),

@@ -74,6 +74,26 @@ import Testing
         expectRecovery(cluster)
     }
 
+    @Test(arguments: [true, false]) func aFaultThatEndsEverywhereCausesNoFailover(isLog: Bool) throws {
+        let (cluster, primary, others) = try whole()
+        func set(_ machines: [Machine], _ isFaulty: Bool) {
+            for machine in machines {
+                if isLog {
+                    machine.resources.isLogBlocked = isFaulty
+                } else {
+                    machine.dropLargePackets(isFaulty)
+                }
+            }
+        }
+        set(others + [primary], true)
+        cluster.run(for: .seconds(isLog ? 20 : 4))
+        set(others, false)
+        cluster.run(for: .seconds(3))
+        set([primary], false)
+        cluster.run(for: .seconds(40))
+        #expect(cluster.primary == primary.id && cluster.timeline(primary.id) == 1)
+    }
+
     @Test func aSwitchoverLeavesABlockedLog() throws {
         let (cluster, primary, others) = try whole(isQuorum: false)
         primary.resources.isLogBlocked = true

@@ -31,6 +31,7 @@ struct RulePrecedence: Sendable {
         .init(.hungFence, before: .primary, otherwise: "a hung primary keeps its role"),
         .init(
             .impairedFence, before: .postgresUnknown, otherwise: "a crashing agent dies before it acts"),
+        .init(.awaitStableAgent, before: .clone, otherwise: "each new agent starts another clone"),
         .init(.impairedSwitchover, before: .primary, otherwise: "the cluster stays read-only"),
         .init(
             .switchoverSkipCheckpoint, before: .switchoverAwaitCheckpoint,

@@ -7,6 +7,8 @@ import Testing
     /// The files that may read the wall clock, and what for.
     static let places = [
         "Sources/Platform/Clocks.swift": "reads it",
+        "Sources/matriarchd/Storage/AgentRunFile.swift":
+            "the age of a crash; a set clock only forgets crashes",
         "Sources/Platform/Log.swift": "the date before a line of the log",
         "Sources/matriarchd/Startup/Configuration+Proof.swift": "the end of a certificate that is issued",
         "Sources/Control/Answers/AnswerLines.swift": "the date of an event",

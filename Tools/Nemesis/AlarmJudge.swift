@@ -63,7 +63,15 @@ enum AlarmJudge {
     /// Of a repaired cluster: each alarm that is a state has begun once and ended once.
     static func unpaired(_ calls: [Pager.Call]) -> [String] {
         let states = Dictionary(grouping: calls.filter { !incidents.contains($0.kind) }, by: \.id)
-        return states.filter { $0.value.map(\.isAlarm) != [true, false] }.map { "NOT ONCE: \($0.value)" }
+        // An agent that is killed just after it has raised an alarm may not have saved that, and its
+        // successor raises the alarm again (docs/internals/problems.md: Limits). Only a restart loop makes
+        // that likely.
+        func isPaired(_ calls: [Pager.Call]) -> Bool {
+            let isLoop = calls.first.map { $0.id == "restart-loop/\($0.member)/agent" } ?? false
+            return calls.suffix(2).map(\.isAlarm) == [true, false]
+                && calls.dropLast(2).allSatisfy { isLoop && $0.isAlarm }
+        }
+        return states.filter { !isPaired($0.value) }.map { "NOT ONCE: \($0.value)" }
             .sorted()
     }
 

@@ -61,7 +61,11 @@ public struct TakeoverSummary: Hashable, Codable, Sendable {
     /// A description of the failure that stopped the former primary, taken from that member's events before
     /// the takeover. It is nil if those events record no failure.
     private var failure: String? {
-        let earlier = events.filter { $0.node == former ?? opening.node && $0.term <= opening.term }
+        // In the new primary's term, the former primary only stops Postgres in order to rejoin.
+        let earlier = events.filter { event in
+            event.node == former ?? opening.node
+                && (event.term < opening.term || event.term == opening.term && event.node == opening.node)
+        }
         return Self.failureKinds.lazy.compactMap { kind in earlier.last { $0.isOf(kind) }?.text }.first
             .map { String($0.split(separator: Problem.remedyMark).first ?? "") }
     }

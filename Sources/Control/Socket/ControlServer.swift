@@ -70,6 +70,9 @@ public final class ControlServer {
     private let loop: EventLoop
     private let path: String
     private let listener: Int32
+    private var acceptWarning = ThrottledWarning()
+    /// The timer that ends a pause in accepting connections.
+    private var resumption: TimerID?
     private let owner: UInt32
     private unowned let delegate: any ControlServerDelegate
     private var clients: [ControlRequestID: Client] = [:]
@@ -100,6 +103,7 @@ public final class ControlServer {
     }
 
     public func stop() {
+        if let resumption { loop.cancel(resumption) }
         loop.unwatch(listener)
         close(listener)
         unlink(path)
@@ -168,8 +172,12 @@ public final class ControlServer {
             guard let (fd, _) = try Sockets.accept(listener) else { return }
             try closingOnFailure(fd) { () throws(SystemError) in try admit(fd) }
         } catch {
-            Log.warning(
+            acceptWarning.log(
                 "a connection from a matriarch command to the agent's socket failed", [("error", "\(error)")])
+            // The connection is still pending, so without a pause the event loop would spin.
+            guard error.isShortage else { return }
+            loop.change(listener, [])
+            resumption = loop.after(.milliseconds(100)) { [unowned self] in loop.change(listener, .read) }
         }
     }
 

@@ -33,8 +33,13 @@ struct OperationContext {
     /// The `unresponsive` report has the timestamp zero, so that it never replaces another report. Only
     /// `PostgresPoller`, which waits longer, decides that Postgres hangs.
     static func report(by statusQuery: StatusQuery) -> PostgresReport {
-        ProgressTimeout.run(.seconds(2), every: .milliseconds(50)) { _ in statusQuery.look() }
-            ?? PostgresReport(state: .unresponsive, takenAt: .zero)
+        let looked = ProgressTimeout.run(.seconds(2), every: .milliseconds(50)) { _ in statusQuery.look() }
+        guard var report = looked else { return PostgresReport(state: .unresponsive, takenAt: .zero) }
+        // If Postgres has refused this login, the poller's open session knows more.
+        if report.error != nil, report.state == .primary || report.state == .standby {
+            report.takenAt = .zero
+        }
+        return report
     }
 
     /// Opens a session on the local Postgres as the agent's own role.

@@ -34,7 +34,7 @@ public struct ResourceLimits {
             ]
         case .descriptors:
             return [
-                softLimit("Max open files").map { "RLIMIT_NOFILE is \($0)" },
+                descriptorLimit.map { "RLIMIT_NOFILE is \($0)" },
                 Self.fullFileTable.map { "fs.file-max is \($0)" },
             ]
         case .ports:
@@ -52,6 +52,12 @@ public struct ResourceLimits {
             return false
         }
         return open.count { UInt64($0) ?? .max < limit } >= limit
+    }
+
+    /// The agent's own limit is not read from /proc, because that would need a descriptor.
+    private var descriptorLimit: UInt64? {
+        guard directory == "/proc/self" else { return softLimit("Max open files") }
+        return UInt64(exactly: sysconf(Int32(_SC_OPEN_MAX)))
     }
 
     /// The machine's limit on open files if that limit is reached; otherwise nil.

@@ -57,6 +57,9 @@ final class StatusQuery {
     /// report of an operation that finished meanwhile with facts from before that operation.
     func look() -> PostgresReport? {
         let report = lookOnce()
+        // Without a free descriptor the agent can read no file, so a running Postgres would seem to be
+        // stopped. Only the answer of an open session can be trusted then.
+        if session == nil, ProcessUsage.lacksDescriptors { return nil }
         // A report of unusable data is checked again, because an operation may have replaced the files while
         // they were being read.
         return report?.unusable == nil ? report : lookOnce()

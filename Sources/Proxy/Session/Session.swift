@@ -400,7 +400,7 @@ final class Session {
             return startServerHandshake()
         }
         if byte == UInt8(ascii: "N") { worker.tls.noteServerWithoutTLS() }
-        if needsTLS { return refuse(.withoutTLS) }
+        if needsTLS { return refuse(byte == UInt8(ascii: "E") ? .forkFailure : .withoutTLS) }
         if isDirectTLS { return passTLSThrough() }
         unread = nil
         guard answerRequest(.encryptionRequest, byte) else { return }

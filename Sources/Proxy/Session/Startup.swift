@@ -216,6 +216,12 @@ struct FatalClientError: Error, Equatable {
         message: "terminating connection because the cluster's primary has changed",
         hint: "Reconnect. If a statement was running, it may or may not have taken effect.")
 
+    /// The error for a server that has answered the request for TLS with an error. Postgres does so only if
+    /// it can't fork. Its own text is not passed on, because it was sent without TLS.
+    static let forkFailure = FatalClientError(
+        kind: .noServer, state: "53000", message: "Postgres could not fork new process for connection",
+        hint: "Its machine has run out of processes or memory. `matriarch alarms` names the limit.")
+
     static let unreplicated = FatalClientError(
         kind: nil, state: cut.state,
         message: "terminating connection because a commit may not have reached the synchronous standbys",

@@ -11,7 +11,7 @@ public enum ReadinessCheck: String, CaseIterable, Sendable {
     case secondArchive = "second-archive"
     // The following checks need no probe. The agent derives their results from what it already knows.
     case postgres, state, agent, role, replay, architecture
-    /// Checks that none of the member's programs keeps crashing, and that its network passes large packets.
+    /// Checks that none of the member's programs keeps crashing, and that it has not run out of a resource.
     case stability
     /// Checks that the agent could start again with its current configuration, and that the machine has the
     /// member's address.

@@ -100,9 +100,11 @@ extension Rule {
         action: { node in
             let (drain, left) = (node.restOfDrain ?? node.settings.drainTimeout, node.standbysLeftBehind)
             let successor = node.successorOfCutShutdown?.synchronousName
+            // With a blocked log no session can end, because a terminated session writes to the log.
+            let most = node.health.isLogBlocked ? Duration.seconds(1) : drain
             return .order(
                 .stop(
-                    bound: node.switchoverStopTimeout, draining: drain, leavingBehind: left,
+                    bound: node.switchoverStopTimeout, draining: min(drain, most), leavingBehind: left,
                     flushingTo: successor))
         })
 

@@ -151,8 +151,14 @@ struct SwitchoverProgressReporter: PrimaryChangeReporter {
             let isAwaited = member.name == winner || member.reachable && awaited.contains(member.name)
             return isAwaited && !healthy.contains(member.name)
         }
-        if missed.isEmpty {
+        // A member whose log is blocked can't start Postgres until an operator has repaired that.
+        let blocked = (report.problems ?? []).unfolded.filter { problem in
+            problem.isOf(.resourceExhausted) && problem.part == Shortage.Resource.log.rawValue
+                && problem.member != winner && missed.contains { $0.name == problem.member }
+        }
+        if missed.count == blocked.count {
             stage = .complete
+            lines += blocked.map { "WARNING: \($0.cause). That member rejoins when its log is read again" }
             lines.append("Failover complete")
         }
         return lines

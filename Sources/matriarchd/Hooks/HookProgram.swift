@@ -1,4 +1,5 @@
 import Config
+import Glibc
 import Platform
 
 /// One call of the operator's hook: its arguments, and the environment variables that describe the occasion.
@@ -34,6 +35,8 @@ struct HookProgram: Hashable, Sendable {
         var failure: String?
         /// The last lines that the hook printed. They may contain secrets, so they must not enter the status.
         var output = ""
+        /// Whether the hook could not be started for lack of processes, descriptors or memory.
+        var lacksResources = false
     }
 
     let command: String
@@ -66,11 +69,13 @@ struct HookProgram: Hashable, Sendable {
                 outcome.failure = began.elapsed >= timeout ? "timed out and was killed" : "failed: \(exit)"
             }
         } catch {
-            let hint =
+            outcome.lacksResources = error.isShortage || error.code == EAGAIN
+            let mistake =
                 Files.exists(command)
                 ? "the file must be executable, and its #! line must name an installed program and must not "
                     + "end with a carriage return"
                 : "hook_command must be the path of a file, without arguments"
+            let hint = outcome.lacksResources ? "the machine has run out of a resource" : mistake
             outcome.failure = "can't be run: \(error) (\(hint))"
         }
         let fields: Log.Fields =

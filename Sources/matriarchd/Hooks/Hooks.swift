@@ -20,6 +20,9 @@ final class Hooks {
     /// Receives the problem `hook-fails` whenever it changes, or nil once no failed call is left.
     var onVerdict: ((Problem?) -> Void)?
 
+    /// Asks another member to make a call about an alarm, and reports whether it succeeded there.
+    var delegate: (HookCall, _ timeout: Duration, _ done: @escaping (Bool) -> Void) -> Void = { $2(false) }
+
     private let loop: EventLoop
     private let roleWorker: WorkerThread
     private let alarmWorker: WorkerThread
@@ -55,15 +58,23 @@ final class Hooks {
     private func run(_ call: HookCall, on worker: WorkerThread, then: @escaping (_ failure: String?) -> Void)
     {
         guard let program else { return then(nil) }
-        do {
-            try worker.submit(
-                { program.run(call) },
-                then: { [weak self] in
-                    then(self?.program == nil ? nil : $0.failure)
-                })
-        } catch {
+        submit(call, to: program, on: worker) { [weak self] outcome in
+            guard let self, self.program != nil, let failure = outcome.failure else { return then(nil) }
+            // A machine without processes or descriptors can't run a hook, so the alarm about that would
+            // never reach anybody.
+            let isAboutShortage = call.arguments.dropFirst().first == ProblemKind.resourceExhausted.rawValue
+            guard call.alarmID != nil, outcome.lacksResources || isAboutShortage else { return then(failure) }
+            delegate(call, program.timeout) { then($0 ? nil : failure) }
+        }
+    }
+
+    private func submit(
+        _ call: HookCall, to program: HookProgram, on worker: WorkerThread,
+        then: @escaping (HookProgram.Outcome) -> Void
+    ) {
+        do { try worker.submit({ program.run(call) }, then: then) } catch {
             Log.error("hook_command was not called", [("for", call.name), ("why", "\(error)")])
-            then("was not called: \(error)")
+            then(HookProgram.Outcome(failure: "was not called: \(error)"))
         }
     }
 
@@ -150,14 +161,17 @@ final class Hooks {
         let call = HookCall(
             isEnd: false, kind: "test", text: text + Problem.remedyMark + "nothing", member: member,
             id: "test/\(member)", term: term)
-        do {
-            try alarmWorker.submit(
-                { program.run(call) },
-                then: { [weak self] outcome in
-                    if outcome.failure == nil { self?.retryAlarmCalls() }
-                    done(outcome)
-                })
-        } catch { done(HookProgram.Outcome(failure: "was not called: \(error)")) }
+        submit(call, to: program, on: alarmWorker) { [weak self] outcome in
+            if outcome.failure == nil { self?.retryAlarmCalls() }
+            done(outcome)
+        }
+    }
+
+    /// Makes one call for another member, and reports whether it succeeded. That member repeats a failed
+    /// call.
+    func callForPeer(_ call: HookCall, _ done: @escaping (Bool) -> Void) {
+        guard let program else { return done(false) }
+        submit(call, to: program, on: alarmWorker) { done($0.failure == nil) }
     }
 
     private func queue(_ entry: AlarmCallQueue.Entry) {

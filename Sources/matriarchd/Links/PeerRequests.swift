@@ -92,10 +92,12 @@ enum PeerRequests {
     static let rollback = PeerRequest<String, SettingsTestResult>(text: "rollback")
     /// Has the peer call its hook with a test alarm.
     static let hookTest = PeerRequest<String, HookTestResult>(text: "hook-test")
+    /// Has the peer call its hook about an alarm of the asker. The answer says whether the call succeeded.
+    static let hookCall = PeerRequest<DelegatedAlarmCall, Bool>("hook-call")
 
     static let all: [any AnyPeerRequest] = [
         events, clock, findings, checks, trial, settings, switchoverWarnings, access, sessions, accounts,
         repository,
-        backup, verify, restore, upgradeCheck, upgradeFile, rollback, keptSessions, hookTest,
+        backup, verify, restore, upgradeCheck, upgradeFile, rollback, keptSessions, hookTest, hookCall,
     ]
 }

@@ -118,6 +118,8 @@ final class Agent {
         helpers.hookTest.callHook = { [hooks, local] in
             hooks.test(on: local.me.name, term: local.node.term, $0)
         }
+        helpers.hookDelegation.callHook = { [hooks] in hooks.callForPeer($0, $1) }
+        hooks.delegate = { [unowned self] in helpers.hookDelegation.delegate($0, timeout: $1, $2) }
         helpers.sessionWatch.tell = { [unowned self] in tell($0, $1, $2) }
         helpers.proxyKeys.tell = helpers.sessionWatch.tell
         health.readiness.plan = { [local] in local.node.readinessPlan }

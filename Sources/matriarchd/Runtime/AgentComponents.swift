@@ -15,6 +15,7 @@ struct AgentComponents {
     let doctor: Doctor
     let checks: ChecksHandler
     let hookTest: HookTestHandler
+    let hookDelegation: HookDelegation
     let settings: SettingsHandler
     let access: AccessHandler
     let sessions: SessionsHandler
@@ -48,6 +49,7 @@ struct AgentComponents {
         doctor = try Doctor(node: node, loop: loop, peers: peers, network: network)
         checks = ChecksHandler(node: node, loop: loop, peers: peers)
         hookTest = HookTestHandler(node: node, loop: loop, peers: peers)
+        hookDelegation = HookDelegation(node: node, loop: loop, peers: peers)
         settings = SettingsHandler(node: node, loop: loop, peers: peers, inquiries: inquiries)
         access = AccessHandler(node: node, loop: loop, peers: peers)
         sessions = SessionsHandler(node: node, loop: loop, peers: peers, clients: clients)

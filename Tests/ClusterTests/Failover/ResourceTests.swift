@@ -10,14 +10,16 @@ extension RealPostgres {
         /// Twice the `hang_timeout` of these clusters, so that a wrong failover would have happened.
         private static let watchTime = Duration.seconds(10)
 
-        private func trial(_ settings: [String: String] = [:], _ body: (Cluster, Trial) throws -> Void) throws
+        private func trial(_ settings: [String: String] = [:], _ body: (Cluster, Trial, Pager) throws -> Void)
+            throws
         {
             let cluster = try Arena.makeCluster(settings: settings.merging(["hang_timeout": "5s"]) { $1 })
             for node in cluster.nodes { try node.prepareForScarcity() }
+            let pager = try Pager(of: cluster)
             let ready: Condition = settings["synchronous_mode"] == "off" ? .writable : .counted(2)
             try Arena.trial(on: cluster, once: ready) { cluster, trial in
                 try Arena.untilPromisesAreOver(cluster, lease: Arena.lease)
-                try body(cluster, trial)
+                try body(cluster, trial, pager)
                 try trial.expectNothingLost()
             }
         }
@@ -43,7 +45,9 @@ extension RealPostgres {
         }
 
         /// Checks that an open session through `node` survives while `node` is out of `resource`.
-        private func expectSessionsGoOn(without resource: Scarcity, on node: ClusterNode, in cluster: Cluster)
+        private func expectSessionsGoOn(
+            without resource: Scarcity, on node: ClusterNode, in cluster: Cluster, _ pager: Pager
+        )
             throws
             -> String
         {
@@ -59,6 +63,10 @@ extension RealPostgres {
                 try session.run(insert)
                 return .current > end
             }
+            let id = "\(resource.alarm.kind)/\(node.name)/\(resource.alarm.part)"
+            try cluster.until("the hook has heard the alarm") {
+                pager.calls.contains { $0.isAlarm && $0.id == id }
+            }
             try relief()
             let after = try cluster.until(.counted(2), within: Arena.timeout)
             #expect(after.primary == before.primary && after.term == before.term, "\(resource)")
@@ -69,8 +77,9 @@ extension RealPostgres {
 
         @Test("A primary that can't fork keeps its role and its sessions, and the limit is named")
         func processes() throws {
-            try trial { cluster, _ in
-                let text = try expectSessionsGoOn(without: .processes, on: try cluster.primary(), in: cluster)
+            try trial { cluster, _, pager in
+                let text = try expectSessionsGoOn(
+                    without: .processes, on: try cluster.primary(), in: cluster, pager)
                 #expect(
                     text.contains("could not fork") && text.contains(#/(pids.max|NPROC) is 1\b/#), "\(text)")
             }
@@ -80,10 +89,10 @@ extension RealPostgres {
             "Open sessions survive each other shortage, on a primary and on a standby", .tags(.slow),
             arguments: Scarcity.allCases.filter { !$0.needsFailover })
         func others(resource: Scarcity) throws {
-            try trial { cluster, _ in
+            try trial { cluster, _, pager in
                 let primary = try cluster.primary()
                 for node in [cluster.others(than: primary)[1], primary] {
-                    let text = try expectSessionsGoOn(without: resource, on: node, in: cluster)
+                    let text = try expectSessionsGoOn(without: resource, on: node, in: cluster, pager)
                     #expect(text.contains("limits: ") || text.contains("/dev/shm is full"), "\(text)")
                 }
             }
@@ -91,7 +100,7 @@ extension RealPostgres {
 
         @Test("A primary whose network drops large packets is replaced, and the size is named")
         func packets() throws {
-            try trial { cluster, trial in
+            try trial { cluster, trial, _ in
                 let primary = try cluster.primary()
                 let relief = try primary.run(outOf: .packetSize)
                 try cluster.until(.primary(isNot: primary.name), within: Arena.timeout)
@@ -107,7 +116,7 @@ extension RealPostgres {
             "A primary that keeps losing its agent, or can't write its log, hands over", .tags(.slow),
             arguments: [(Scarcity.agentMemory, "auto"), (.agentMemory, "off"), (.log, "auto")])
         func handover(resource: Scarcity, mode: String) throws {
-            try trial(["synchronous_mode": mode]) { cluster, trial in
+            try trial(["synchronous_mode": mode]) { cluster, trial, _ in
                 let primary = try cluster.primary()
                 let relief = try primary.run(outOf: resource)
                 try cluster.until(
@@ -122,7 +131,7 @@ extension RealPostgres {
 
         @Test("A standby with a fault that would move a primary is named, and moves nothing", .tags(.slow))
         func standby() throws {
-            try trial { cluster, trial in
+            try trial { cluster, trial, _ in
                 let primary = try cluster.primary()
                 let standby = cluster.others(than: primary)[1]
                 for resource in Scarcity.allCases.filter(\.needsFailover) {
@@ -139,7 +148,7 @@ extension RealPostgres {
         @Test(
             "A switchover leaves a stopped logging collector, and loses no asynchronous commit", .tags(.slow))
         func collector() throws {
-            try trial(["synchronous_mode": "off"]) { cluster, trial in
+            try trial(["synchronous_mode": "off"]) { cluster, trial, _ in
                 try cluster.primary().order("config", "set", "logging_collector=on")
                 try cluster.primary().order("restart", "--rolling", within: .seconds(240))
                 try cluster.until(cluster.isWhole, within: Arena.timeout)
@@ -156,9 +165,32 @@ extension RealPostgres {
             }
         }
 
+        @Test(
+            "A member that can't fork is no switchover target, and as primary it drops lost standbys",
+            .tags(.slow))
+        func withoutProcesses() throws {
+            try trial { cluster, trial, _ in
+                let primary = try cluster.primary()
+                let standbys = cluster.others(than: primary)
+                let relief = try standbys[1].run(outOf: .processes)
+                try untilNamed(.processes, on: standbys[1], in: cluster)
+                let refusal = try primary.command("switchover", "--to", standbys[1].name, "--dry-run")
+                #expect(refusal.status != 0 && refusal.error.contains("could not fork"), "\(refusal)")
+                try relief()
+
+                let session = try Session(primary.database, within: .seconds(10))
+                let secondRelief = try primary.run(outOf: .processes)
+                try session.run(
+                    "select pg_terminate_backend(pid, 10000) from pg_stat_replication", within: Arena.timeout)
+                try session.run("insert into \(Writer.table) values (-1, 'alone')", within: Arena.timeout)
+                try secondRelief()
+                try cluster.until(.counted(2), within: Arena.timeout)
+            }
+        }
+
         @Test("Each program that keeps crashing on a standby is an alarm", .tags(.slow))
         func crashes() throws {
-            try trial { cluster, _ in
+            try trial { cluster, _, _ in
                 let primary = try cluster.primary()
                 let standby = cluster.others(than: primary)[0]
                 for part in [ClusterNode.Part.postmaster, .relay, .guardian] {

@@ -77,11 +77,29 @@ struct ConfigureOperation {
         do { return try RoleReconciler(context: context).openRepairSession(configuration.credentials) } catch
         {
             let shared = ClusterSettingsFile(instance: context.instance)
-            if let postmaster = Postmaster.find(context.instance), try shared.write(configuration.settings) {
-                try postmaster.signal(SIGHUP)
-            }
+            guard let postmaster = Postmaster.find(context.instance) else { throw error }
+            let isShort = (error as? PostgresError)?.shortage != nil
+            let changes = [
+                try shared.write(configuration.settings), try isShort && releaseCommits(in: context),
+            ]
+            if changes.contains(true) { try postmaster.signal(SIGHUP) }
             throw error
         }
+    }
+
+    /// Writes the settings of a primary whose commits are no longer to wait for any standby, and returns
+    /// whether they have changed. The open sessions of a primary that can't fork would otherwise stay
+    /// blocked.
+    ///
+    /// Only this change may be made without a session. Any other value of `synchronous_standby_names` must be
+    /// proven to be in force.
+    private func releaseCommits(in context: OperationContext) throws -> Bool {
+        guard configuration.isPrimary, configuration.synchronousStandbys == .none,
+            !Files.exists(context.instance.standbySignal)
+        else { return false }
+        let written = try context.settings.commitLevel
+        let level = [CommitLevel.on, .remoteApply, .rising].first { $0.rawValue == written } ?? .asFilesSay
+        return try context.settings.write(configuration, level)
     }
 
     /// Creates and drops the other members' physical slots. A failure is only logged, so that clients do not

@@ -25,6 +25,7 @@ extension HealthQuery {
                  left join pg_stat_progress_vacuum v using (pid),
                  least(xact_start, case when state = 'active' then query_start end) began
             where a.backend_type = 'client backend' and a.pid <> pg_backend_pid() and a.xact_start is not null
+                  and a.application_name <> '\(PostgresInstance.applicationName)'
                   and (began < now() - interval '5 s' or i.pid is not null)
             order by began limit 10
             """)

@@ -126,7 +126,7 @@ extension Node {
         // A member with a hung disk can't take part in the failover step that stops replication and compares
         // WAL positions. The other voters must therefore form a majority without this member.
         if storageHang != nil, !othersAreMajority { return nil }
-        return restartCandidate
+        return restartCandidate.flatMap { logStall == nil || isStable($0) ? $0 : nil }
     }
 
     /// A message that tells the operator whether the hung local primary will be replaced, and if not, why

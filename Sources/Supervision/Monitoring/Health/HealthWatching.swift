@@ -8,6 +8,7 @@ extension Node {
         let isBeingKilled = health.isHaltedByGuard && fence.isPostgresAlive && fence.armedEpoch == nil
         health.observe(isHaltedByGuard: suspendedUntil != nil || isBeingKilled, at: now)
         watchLog()
+        watchPaths()
         watchImpairment()
         watchPrimaryFaults()
         watchDiskSpace()

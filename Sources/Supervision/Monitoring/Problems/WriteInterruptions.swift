@@ -183,6 +183,11 @@ extension Node {
         }
         if requests.restart != nil || interruptions.isHeldOnPurpose { return nil }
         if let reason = account?.reason { return reason }
+        // An agent that keeps crashing may have seen none of its primary's commits, and so gives no account.
+        let faults = former == me ? [] : peers.report(of: former)?.report.notReady ?? []
+        if opening.cause == .givenUp, let fault = faults.first(where: { $0.isOf(.stability) }) {
+            return "on \(former), \(fault.reason)"
+        }
         guard opening.cause == .leaderLost else { return nil }
         if former == me, startedAt > last {
             return "the agent on \(me) had to start again (possible causes: it crashed, or its machine was "

@@ -123,7 +123,8 @@ extension Node {
         }
         guard let fault = readinessFault(of: target) else { return nil }
         guard
-            fault.barsClients == true || damage(of: target) != nil && damage(of: me) == nil
+            fault.barsClients == true || isTooShortForLogins(target)
+                || damage(of: target) != nil && damage(of: me) == nil
                 || successors.contains(where: { grade(of: $0) > grade(of: target) })
         else {
             guard fault.misreadsData, !isNamed else { return nil }

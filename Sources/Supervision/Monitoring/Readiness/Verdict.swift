@@ -48,19 +48,20 @@ extension Node {
         // chosen the new primary.
         return [.started, .fenced].contains(theirs.state) && theirs.dataState == .valid
             && theirs.role != .none && theirs.securityRevision ?? 0 == document.security?.revision ?? 0
-            && !Node.failsLogins(theirs.notReady)
+            && !failsLogins(member.id)
     }
 
     private var triesProxy: Bool {
         guard let primary = openPrimary else { return false }
-        return !Node.failsLogins(primary == me ? readiness.found : peers.report(of: primary)?.report.notReady)
+        return !failsLogins(primary)
     }
 
-    /// Returns whether `faults` include one that makes logins fail. A member with such a fault already
-    /// reports it, so failed connections to that member are not counted against the members that attempt
-    /// them.
-    private static func failsLogins(_ faults: [ReadinessFault]?) -> Bool {
-        faults?.contains { $0.isOf(.login) || $0.isOf(.tls) || $0.barsClients == true } ?? false
+    /// Returns whether `member` has a fault or a shortage that makes logins fail. Such a member already
+    /// reports that, so failed connections to it are not counted against the members that attempt them.
+    private func failsLogins(_ member: MemberID) -> Bool {
+        let faults = member == me ? readiness.found : peers.report(of: member)?.report.notReady
+        return faults?.contains { $0.isOf(.login) || $0.isOf(.tls) || $0.barsClients == true } == true
+            || isTooShortForLogins(member)
     }
 
     /// The replication connections that failed in the latest run of the checks. Failures are left out if
@@ -162,7 +163,7 @@ extension Node {
     func readinessFault(of member: MemberID) -> ReadinessFault? {
         let faults = member == me ? readiness.verdict : peers.report(of: member)?.report.notReady ?? []
         return faults.first { $0.barsClients == true } ?? misreading(of: member) ?? damage(of: member)
-            ?? faults.first
+            ?? faults.first { $0.isOf(.stability) } ?? faults.first
     }
 
     /// The fault because of which the local Postgres refuses all new clients, or nil if clients can connect.

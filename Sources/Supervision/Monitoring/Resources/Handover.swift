@@ -44,6 +44,9 @@ extension Rule {
 private struct Impairment {
     enum Kind {
         case agentCrashes, packetLoss, fullDisk
+        /// A new primary can't be prepared for clients, because it refuses every login for lack of a
+        /// resource.
+        case noLogins
     }
 
     let kind: Kind
@@ -59,6 +62,12 @@ extension Node {
             return Impairment(kind: .agentCrashes, text: Crash.Program.agent.describe(loop))
         }
         if let loss = lossOfLargePackets { return Impairment(kind: .packetLoss, text: loss) }
+        if leadership?.primary.openedAt == nil, !writesUnderPreviousEpoch,
+            jobs.failureCount(of: .configure) >= PostgresJobs.startAttempts, isTooShortForLogins(me)
+        {
+            return Impairment(
+                kind: .noLogins, text: stabilityFault?.reason ?? "Postgres refuses new sessions")
+        }
         guard let disk = document?.fullDisk, disk.member == me else { return nil }
         return Impairment(kind: .fullDisk, text: "\(disk), and the standbys' disks have room")
     }
@@ -70,12 +79,9 @@ extension Node {
             !isStopping, !view.refusesWrites, !view.isReleased, !document.isUpgradeUndecided
         else { return nil }
         let able = fault.kind == .fullDisk ? roomierSuccessors : substitutes(for: fault.kind, document)
-        // A member that is ready has no restart loop and loses no packets of its own. A member that is not
-        // ready for another reason still serves better than this one, unless it would do harm.
-        let better = able.filter { member in
-            let faults = peers.report(of: member)?.report.notReady ?? []
-            return !faults.contains { $0.isOf(.stability) } && grade(of: member) >= .notReady
-        }
+        // A member that is not ready for another reason still serves better than this one, unless it would do
+        // harm.
+        let better = able.filter { isStable($0) && grade(of: $0) >= .notReady }
         return better.max { merit(of: $0) < merit(of: $1) }.map { (fault, $0) }
     }
 
@@ -105,6 +111,7 @@ extension Node {
         return switch fault.kind {
         case .agentCrashes: isQuorum || jobs.foreground == nil && postgres.state == .primary && mayTry(.stop)
         case .packetLoss: (isQuorum || settings.hangFailover) && isOpen && isWALStuck
+        case .noLogins: isQuorum || settings.hangFailover
         case .fullDisk: false
         }
     }
@@ -113,8 +120,8 @@ extension Node {
         guard fence.armedEpoch == nil, let (fault, successor) = handover, isFenced, !switchover.isRunning,
             jobs.foreground == nil
         else { return false }
-        // With asynchronous replication and lost packets, the standbys lack WAL that only this member has.
-        let mayLoseWrites = fault.kind == .packetLoss && document?.durability.isQuorum != true
+        // With asynchronous replication, the standbys may lack WAL that they could not stream from here.
+        let mayLoseWrites = fault.kind != .agentCrashes && document?.durability.isQuorum != true
         // The successor passes the leadership back if it can't be promoted. This member then keeps it.
         return fault.kind != .fullDisk && (!mayLoseWrites || settings.hangFailover)
             && !failover.wasTransferred(to: successor, within: raft.timings.lease * 10, at: now)
@@ -148,11 +155,19 @@ extension Node {
         health.observe(isHandoverDue: handover.map { $0.fault.kind != .fullDisk } ?? false)
     }
 
-    /// The readiness fault of a member whose restart loop or network would impair it as the primary.
+    /// The readiness fault of a member that would make a poor primary, because of a restart loop or a
+    /// shortage. The fault outlasts a shortage by some seconds. If all members recover together, the first to
+    /// recover therefore does not take over from a primary that is about to recover too.
     var stabilityFault: ReadinessFault? {
-        restartFault
-            ?? lossOfLargePackets.map {
-                ReadinessFault(.stability, $0, remedy: Shortage.Resource.packetSize.remedy(on: me))
-            }
+        let short = shortages.current(at: now).first { ![.sharedMemory, .ports].contains($0.resource) }
+        var fault =
+            restartFault
+            ?? short.map { ReadinessFault(.stability, $0.symptom, remedy: $0.resource.remedy(on: me)) }
+        fault?.reasonCode = .temporary
+        return fault
+    }
+
+    func isStable(_ member: MemberID) -> Bool {
+        peers.report(of: member)?.report.notReady?.contains { $0.isOf(.stability) } != true
     }
 }

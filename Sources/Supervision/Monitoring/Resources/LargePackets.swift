@@ -81,19 +81,25 @@ extension Node {
             && brokenPaths(of: member).allSatisfy { $0.peer == me }
     }
 
-    /// The alarm about lost packets, if this member is the one to raise it. A member with several broken
-    /// paths is taken to have the fault. A single broken path is reported by the sender, after a delay in
-    /// which other paths may turn out to be broken too.
-    var packetProblem: Problem? {
-        guard suspectsPacketLoss else { return nil }
+    /// Records a shortage if this member has several broken paths, and so is taken to have the fault.
+    mutating func watchPaths() {
+        guard suspectsPacketLoss else { return }
         let broken = brokenPaths(of: me)
-        guard let first = broken.first else { return nil }
-        let problem = Problem.alarm(
+        if broken.count > 1 { shortages.observed(Shortage(.packetSize, describe(broken)), at: now) }
+    }
+
+    /// The alarm about a single broken path, which its sender raises. It is delayed, because other paths may
+    /// turn out to be broken too.
+    var packetProblem: Problem? {
+        guard suspectsPacketLoss, !shortages.current(at: now).contains(where: { $0.resource == .packetSize })
+        else { return nil }
+        let broken = brokenPaths(of: me)
+        guard let path = broken.first, path.check.member == path.peer, brokenPaths(of: path.peer).count == 1
+        else { return nil }
+        return Problem.alarm(
             .resourceExhausted, of: me.name, part: Shortage.Resource.packetSize.rawValue,
-            "\(me): \(describe(broken))", remedy: Shortage.Resource.packetSize.remedy(on: me))
-        if broken.count > 1 { return problem }
-        let isOwn = first.check.member == first.peer && brokenPaths(of: first.peer).count == 1
-        return isOwn ? problem.routine(for: PathCheck.calmInterval * 2) : nil
+            "\(me): \(describe(broken))", remedy: Shortage.Resource.packetSize.remedy(on: me)
+        ).routine(for: PathCheck.calmInterval * 2)
     }
 
     private func describe(_ broken: [(peer: MemberID, check: PathCheck)]) -> String {

@@ -56,8 +56,30 @@ struct CrashHistory: Sendable {
     }
 }
 
+extension Rule {
+    static let awaitStableAgent = Rule(
+        name: "await-stable-agent",
+        why:
+            "An agent that keeps crashing starts no clone or rewind, because each crash would interrupt it.",
+        applies: { $0.postponesCopy },
+        action: { _ in .wait("the agent keeps crashing, so it delays the clone or rewind of its data") })
+}
+
 /// Reports the programs of this member that keep crashing (docs/internals/resources.md: Restart loops).
 extension Node {
+    /// How long an agent in a restart loop must have run before it begins a clone or a rewind.
+    private static let provingTime = Duration.seconds(15)
+
+    /// Whether a clone or rewind is due but must wait. An interrupted rewind ruins the local data, and each
+    /// attempt to clone costs the primary a checkpoint.
+    fileprivate var postponesCopy: Bool {
+        guard now - startedAt < Node.provingTime, crashes.rapidLoop(of: .agent, at: now) != nil else {
+            return false
+        }
+        return store.data.state == .cloning || store.data.state == .rewinding
+            || hasDiverged && !postgres.isStreaming
+    }
+
     var restartProblems: [Problem] {
         Crash.Program.allCases.compactMap { program in
             crashes.loop(of: program, at: now).map { loop in

@@ -54,6 +54,15 @@ extension Node {
         if let logStall { shortages.observed(Shortage(.log, logStall), at: now) }
     }
 
+    /// Returns whether `member` has run out of something that every new session needs.
+    func isTooShortForLogins(_ member: MemberID) -> Bool {
+        let needed: [Shortage.Resource] = [.processes, .memory, .descriptors]
+        if member == me { return shortages.current(at: now).contains { needed.contains($0.resource) } }
+        return peers.report(of: member)?.report.problems?.contains { problem in
+            problem.isOf(.resourceExhausted) && needed.contains { $0.rawValue == problem.part }
+        } ?? false
+    }
+
     var shortageProblems: [Problem] {
         shortages.current(at: now).map { shortage in
             let outcome =
