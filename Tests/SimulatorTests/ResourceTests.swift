@@ -94,6 +94,20 @@ import Testing
         #expect(cluster.primary == primary.id && cluster.timeline(primary.id) == 1)
     }
 
+    @Test(arguments: [true, false]) func aSwitchoverDoesNotDelayTheFailoverFromItsPrimary(isKilled: Bool)
+        throws
+    {
+        let (cluster, primary, others) = try whole()
+        primary.dropLargePackets(true)
+        cluster.switchover(to: others[0].id, at: primary.id)
+        // The checkpoint takes a while, so the switchover is still being prepared.
+        primary.resources.isLogBlocked = true
+        cluster.run(for: .seconds(1))
+        if isKilled { cluster.killPostmaster(primary.id) }
+        #expect(cluster.run(within: Self.lease * 2) { ($0.primary ?? primary.id) != primary.id } != nil)
+        expectRecovery(cluster)
+    }
+
     @Test func aSwitchoverLeavesABlockedLog() throws {
         let (cluster, primary, others) = try whole(isQuorum: false)
         primary.resources.isLogBlocked = true

@@ -12,32 +12,41 @@ struct SwarmTests {
         return simulation
     }
 
+    /// A run that once found a fault. It has no shortages, which would send it down another path.
+    private func regression(_ seed: UInt64, minutes: Int64, setup: Options.Setup = .cluster) -> Simulation {
+        var options = Options.swarm(seed: seed, setup: setup)
+        options.faults[.runShort] = nil
+        var simulation = Simulation(seed: seed, options: options)
+        simulation.length = .seconds(minutes * 60)
+        return simulation
+    }
+
     @Test func aPromotionThatBeganBeforeAPartialRecordAndFailedIsRewound() {
-        let outcome = simulation(224_966_469, minutes: 1).run()
+        let outcome = regression(224_966_469, minutes: 1).run()
         #expect(outcome.violation == nil)
         #expect(outcome.rewinds > 0)
     }
 
     @Test func aCopyBecomesValidAlthoughItsSourceFailsOverBeforeItHasCaughtUp() {
-        #expect(simulation(122, minutes: 5, setup: .sites).run().violation == nil)
+        #expect(regression(122, minutes: 5, setup: .sites).run().violation == nil)
     }
 
     @Test func copiesThatTurnEachOtherAwayDoNotFloodTheNetwork() {
-        let outcome = simulation(3, minutes: 2, setup: .clones).run()
+        let outcome = regression(3, minutes: 2, setup: .clones).run()
         #expect(outcome.violation == nil && outcome.events < 200_000)
     }
 
     @Test func aFreezeCountsWhoseAnswerIsOlderThanAnAbandonedUpgrade() {
-        #expect(simulation(158_424_434, minutes: 2).run().violation == nil)
+        #expect(regression(158_424_434, minutes: 2).run().violation == nil)
     }
 
     @Test(.tags(.longSweep)) func whatAPrimaryAcknowledgesAfterAForcedFailoverIsGivenUp() {
-        let outcome = simulation(158_424_094, minutes: 10).run()
+        let outcome = regression(158_424_094, minutes: 10).run()
         #expect(outcome.violation == nil && outcome.lostWrites > 0)
     }
 
     @Test(.tags(.longSweep)) func aLeaderThatIsCloningASourceWithAnotherHistoryAcceptsReinit() {
-        #expect(simulation(68, minutes: 10).run().violation == nil)
+        #expect(regression(68, minutes: 10).run().violation == nil)
     }
 
     @Test(.tags(.sweep), arguments: 1...4 as ClosedRange<UInt64>)

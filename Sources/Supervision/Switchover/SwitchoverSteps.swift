@@ -259,6 +259,8 @@ extension Node {
     /// meanwhile. The checkpoint phase has no timeout here, because a stalled checkpoint operation ends by
     /// itself.
     fileprivate func reasonToAbandonSwitchover(with run: Switchover.ActiveSwitchover) -> String? {
+        // No target can catch up with a dead primary, and the failover waits until the switchover has ended.
+        if !fence.isPostgresAlive { return "Postgres on \(me) has exited" }
         let timeout = max(Timings.switchoverTimeout, raft.timings.bootWait * 2)
         if run.phase == .preparing, now - run.progressedAt > timeout {
             return refusal(of: run.target, unlessVoter: false, in: document?.wantedRegion)

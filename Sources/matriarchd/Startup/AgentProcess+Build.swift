@@ -10,9 +10,7 @@ import Synchronization
 extension AgentProcess {
     func build(_ loop: EventLoop) throws -> Agent {
         try configuration.checkBootstrap()
-        var directory = try StateDirectory(
-            path: configuration.stateDirectory, runtime: configuration.runtimeDirectory)
-        runs = AgentRunFile(directory: directory.path)
+        var directory = try openStateDirectory()
         var settings = try configuration.nodeSettings()
         let loaded = try directory.load(member: settings.member.id)
         for notice in loaded.notices { Log.warning(notice) }
@@ -68,6 +66,14 @@ extension AgentProcess {
         reference.agent = agent
         listen(to: keeper, for: agent, reference, on: loop)
         return agent
+    }
+
+    /// Locks the state directory, and records in it that this agent runs.
+    private func openStateDirectory() throws -> StateDirectory {
+        let directory = try StateDirectory(
+            path: configuration.stateDirectory, runtime: configuration.runtimeDirectory)
+        runs = AgentRunFile(directory: directory.path)
+        return directory
     }
 
     private func listen(

@@ -224,7 +224,8 @@ extension RealPostgres {
                     try primary.problems(ofKind: "disk-read-only").first?.remedy.hasPrefix(
                         "delete or move old log") == true
                 }
-                #expect(try primary.command("alarms").output.contains("of log files (in \(log)"))
+                let text = try primary.command("alarms").output
+                #expect(text.contains("of log files") && text.contains("(in \(log)"), "\(text)")
                 #expect(try primary.command("explain").output.contains("refuses applications' writes"))
                 try primary.order("resume")
                 try cluster.until(.primary(isNot: primary.name), within: Arena.timeout)

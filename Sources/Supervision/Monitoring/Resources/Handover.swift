@@ -63,7 +63,7 @@ extension Node {
         }
         if let loss = lossOfLargePackets { return Impairment(kind: .packetLoss, text: loss) }
         if leadership?.primary.openedAt == nil, !writesUnderPreviousEpoch,
-            jobs.failureCount(of: .configure) >= PostgresJobs.startAttempts, isTooShortForLogins(me)
+            jobs.failure(of: .configure) != nil, isTooShortForLogins(me)
         {
             return Impairment(
                 kind: .noLogins, text: stabilityFault?.reason ?? "Postgres refuses new sessions")

@@ -44,7 +44,8 @@ extension Node {
         guard suspectsPacketLoss else { return nil }
         // The leader's passed checks are left out, because they would lengthen every heartbeat of a large
         // cluster.
-        return paths.current(at: now).filter { !isLeader || $0.lostBytes != nil }
+        let checks = paths.current(at: now).filter { !isLeader || $0.lostBytes != nil }
+        return checks.isEmpty ? nil : checks
     }
 
     /// Returns the latest check of the path from `sender` to `receiver`, or nil if there is none.
