@@ -34,8 +34,9 @@ struct ShellShortage {
 
     /// A command that succeeds while the member `name` has the alarm about this shortage.
     func isNamed(on name: String) -> String {
-        "matriarch events --json | grep -F '\(resource.alarm.kind)/\(name)/\(resource.alarm.part)' "
-            + "| tail -1 | grep -qF '\"level\":\"alarm\"'"
+        let key = [("kind", resource.alarm.kind), ("member", name), ("part", resource.alarm.part)]
+        let filters = key.map { #"grep -F '"\#($0.0)":"\#($0.1)"'"# }.joined(separator: " | ")
+        return #"matriarch events --json | \#(filters) | tail -1 | grep -qF '"level":"alarm"'"#
     }
 }
 

@@ -149,6 +149,8 @@ package final class Connection {
         return String(cString: text)
     }
 
+    var isClosedByServer: Bool { PQstatus(connection) == CONNECTION_BAD }
+
     /// The PID of the session's backend.
     var backend: Int32 { PQbackendPID(connection) }
 

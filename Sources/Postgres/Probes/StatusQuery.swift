@@ -99,6 +99,7 @@ final class StatusQuery {
             return remember(closed(postmaster))
         }
         if lateSession?.discardLateResult() == true { (session, unansweredSince) = (lateSession.take(), nil) }
+        if lateSession?.isClosedByServer == true { lateSession = nil }
         let isOld = session != nil
         do {
             return remember(try ask(postmaster))

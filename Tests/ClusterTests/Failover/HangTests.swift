@@ -185,6 +185,8 @@ extension RealPostgres {
         private func fill(_ disk: HangingDisk, _ cluster: Cluster, _ trial: Trial, _ troubled: ClusterNode)
             throws
         {
+            // At this limit the primary would switch over before its disk is full.
+            try troubled.order("config", "set", "disk_read_only_at=off")
             try disk.fill(leaving: 30 << 10)
             try cluster.until("people are told") { troubled.hasLogged("wal-space-low", 1) }
             let session = try Session(troubled.database, within: .seconds(5))
@@ -208,6 +210,7 @@ extension RealPostgres {
             #expect(throws: LabError.self) { try troubled.process(.postmaster) }
             try disk.makeRoom()
             try cluster.until(.replica(troubled.name), within: Arena.timeout)
+            try cluster.primary().order("config", "set", "disk_read_only_at=95%")
             try trial.expectNothingLost()
         }
 

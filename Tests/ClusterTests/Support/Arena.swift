@@ -1,5 +1,6 @@
 import Glibc
 import Lab
+import Platform
 import Synchronization
 import TestSupport
 import Testing
@@ -68,6 +69,8 @@ enum Arena {
     /// A test that left it broken has failed already; the next one deserves a sound cluster.
     private static func repair(_ cluster: Cluster, _ mode: Mode) throws {
         for node in cluster.nodes {
+            // The agents that earlier tests have killed must not add up to a restart loop.
+            try Files.removeDurably(node.stateDirectory + "/runs.json")
             try node.heal()
             node.signalEverything(SIGCONT)
             if node.agentPID == nil { try node.start() }

@@ -88,9 +88,12 @@ extension Node {
     /// Returns the members that could take over without this member's help.
     private func substitutes(for kind: Impairment.Kind, _ document: ClusterDocument) -> [MemberID] {
         guard othersAreMajority else { return [] }
+        let isQuorum = document.durability.isQuorum
+        // A clean shutdown sends the last commits only to a standby that streams.
+        let mustStream = !isQuorum && kind == .agentCrashes && fence.isPostgresAlive
         let able = document.members.filter { member in
             // With synchronous replication, the WAL that is stuck on this member was never acknowledged.
-            refusal(of: member.id, unlessStreaming: false, ignoringLag: document.durability.isQuorum) == nil
+            refusal(of: member.id, unlessStreaming: mustStream, ignoringLag: isQuorum) == nil
                 && (kind != .packetLoss || exchangesLargePackets(member.id))
         }
         return able.map(\.id).sorted { document.isBefore($0, $1) }
@@ -103,28 +106,32 @@ extension Node {
             || postgres.state == .primary && document?.voters.all.contains(where: isConnected) != true
     }
 
-    fileprivate var mustStopImpairedPrimary: Bool {
-        guard fence.armedEpoch != nil, fence.isPostgresAlive, let fault = handover?.fault,
-            !switchover.isClosed, jobs.foreground?.order.kind != .stop, postgres.report?.isStopping != true
-        else { return false }
-        let isQuorum = document?.durability.isQuorum == true
-        return switch fault.kind {
-        case .agentCrashes: isQuorum || jobs.foreground == nil && postgres.state == .primary && mayTry(.stop)
-        case .packetLoss: (isQuorum || settings.hangFailover) && isOpen && isWALStuck
-        case .noLogins: isQuorum || settings.hangFailover
+    /// Returns whether `fault` justifies a failover, and not only a switchover. With asynchronous
+    /// replication, the standbys may lack WAL that they could not stream from here.
+    private func justifiesFailover(_ fault: Impairment) -> Bool {
+        switch fault.kind {
+        case .agentCrashes: true
+        case .packetLoss, .noLogins: document?.durability.isQuorum == true || settings.hangFailover
         case .fullDisk: false
         }
     }
 
-    fileprivate var mustReleaseAsImpaired: Bool {
-        guard fence.armedEpoch == nil, let (fault, successor) = handover, isFenced, !switchover.isRunning,
-            jobs.foreground == nil
+    fileprivate var mustStopImpairedPrimary: Bool {
+        guard fence.armedEpoch != nil, fence.isPostgresAlive, let fault = handover?.fault,
+            justifiesFailover(fault),
+            !switchover.isClosed, jobs.foreground?.order.kind != .stop, postgres.report?.isStopping != true
         else { return false }
-        // With asynchronous replication, the standbys may lack WAL that they could not stream from here.
-        let mayLoseWrites = fault.kind != .agentCrashes && document?.durability.isQuorum != true
+        if fault.kind == .packetLoss { return isOpen && isWALStuck }
+        guard fault.kind == .agentCrashes, document?.durability.isQuorum != true else { return true }
+        return jobs.foreground == nil && postgres.state == .primary && mayTry(.stop)
+    }
+
+    fileprivate var mustReleaseAsImpaired: Bool {
+        guard fence.armedEpoch == nil, let (fault, successor) = handover, justifiesFailover(fault), isFenced,
+            !switchover.isRunning, jobs.foreground == nil
+        else { return false }
         // The successor passes the leadership back if it can't be promoted. This member then keeps it.
-        return fault.kind != .fullDisk && (!mayLoseWrites || settings.hangFailover)
-            && !failover.wasTransferred(to: successor, within: raft.timings.lease * 10, at: now)
+        return !failover.wasTransferred(to: successor, within: raft.timings.lease * 10, at: now)
     }
 
     fileprivate var mustSwitchOverAsImpaired: Bool {
@@ -152,7 +159,7 @@ extension Node {
 
     /// Notes whether this primary is about to hand over, before the rules are evaluated.
     mutating func watchImpairment() {
-        health.observe(isHandoverDue: handover.map { $0.fault.kind != .fullDisk } ?? false)
+        health.observe(isHandoverDue: handover.map { justifiesFailover($0.fault) } ?? false)
     }
 
     /// The readiness fault of a member that would make a poor primary, because of a restart loop or a
