@@ -52,7 +52,7 @@ struct SystemdScarcityTests {
         ShellShortage.local + [
             ShellShortage(
                 resource: .ports,
-                begin: "unshare -m sh -c '\(sysctl)' 1024-65535; ! pg_isready -h 127.0.0.1 -t 2",
+                begin: "unshare -m sh -c '\(sysctl)' 1024-65535",
                 end: "unshare -m sh -c '\(sysctl)' ''"),
             ShellShortage(
                 resource: .agentMemory,
@@ -79,6 +79,10 @@ struct SystemdScarcityTests {
                     let victim = isPrimary ? primary : try cluster.standby()
                     let observer = try #require(cluster.machines.first { $0 !== victim })
                     try victim.type(shortage.begin)
+                    if shortage.resource == .ports {
+                        // The client runs on another machine, because it needs a local port too.
+                        try observer.type("! pg_isready -h \(victim.address) -t 2")
+                    }
                     observer.waitFor(shortage.isNamed(on: victim.name))
                     if isPrimary, shortage.resource.needsFailover {
                         cluster.waitForSuccessor(of: victim)

@@ -31,7 +31,7 @@ struct AgentRunFile {
     init(directory: String) {
         path = directory + "/runs.json"
         // The file is not flushed, so it may be missing or empty after a power loss. Counting then starts
-        // anew.
+        // from zero.
         let saved = (try? Files.readAll(path, limit: 1 << 20)).flatMap { JSON.read(Content.self, from: $0) }
         content = saved ?? Content()
         let (now, own) = (
