@@ -77,6 +77,16 @@ public enum Sockets {
         return fd
     }
 
+    /// Whether every port of the machine's range for outgoing TCP connections is in use or reserved. The test
+    /// binds a socket to a port of the kernel's choice, and sends nothing.
+    public static var isOutOfLocalPorts: Bool {
+        guard let any = SocketAddress(host: "0.0.0.0", port: 0), let fd = try? make(any, .stream) else {
+            return false
+        }
+        defer { close(fd) }
+        return any.withSockaddr { bind(fd, $0, $1) } != 0 && errno == EADDRINUSE
+    }
+
     /// Creates a pair of connected Unix stream sockets.
     public static func pair() throws(SystemError) -> (Int32, Int32) {
         var ends: [Int32] = [-1, -1]

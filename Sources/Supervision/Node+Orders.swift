@@ -71,7 +71,7 @@ extension Node {
         case .clone(let plan): concludeClone(plan, outcome, begun: job.since)
         case .rewind: concludeRewind(outcome, begun: job.since)
         case .compareWAL(let plan): concludeComparison(plan, outcome, begun: job.since)
-        case .stop: stopFinished(outcome)
+        case .stop(_, _, _, let flush, _): stopFinished(outcome, after: flush)
         case .tendSlots:
             slots.roundEnded(finding: outcome.slots, begun: job.since, term: raft.term, at: now)
             if outcome.hasLostHold { recordLostHold() }
@@ -87,7 +87,8 @@ extension Node {
         }
     }
 
-    private mutating func stopFinished(_ outcome: PostgresOutcome) {
+    private mutating func stopFinished(_ outcome: PostgresOutcome, after flush: FinalFlush?) {
+        if flush?.isRequired == true, case .impossible = outcome.result { return keepUnsentCommits() }
         switchover.drained(in: outcome.drainTime)
         slots.postgresStopped(leaving: outcome.slots, term: raft.term)
         guard outcome.result == .done else {

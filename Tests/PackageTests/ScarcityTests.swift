@@ -1,100 +1,176 @@
+import Glibc
+import Platform
 import TestSupport
 import Testing
 
 @testable import Lab
 
-/// A shell command that makes a machine or a container run out of a resource, and one that ends that.
-struct ShellShortage {
-    let resource: Scarcity
-    let begin: String
-    let end: String
+/// Makes the members of an installed cluster run out of each resource in turn, first a standby and then the
+/// primary.
+private struct ShortageTrial<Host: ShellHost> {
+    private struct Shortage {
+        let alarm: (kind: String, part: String?)
+        let movesPrimary: Bool
+        let begin: (Host) throws -> Void
+        let end: (Host) throws -> Void
+    }
 
-    private static let postmaster = "$(pgrep -o -x postgres)"
+    let hosts: [Host]
+    let network: Network
+    let dataDirectory: String
+    /// Sends a signal to the process that reads a host's log.
+    let signalLogReader: (Host, Int32) throws -> Void
 
-    /// Lowers a soft limit of the process `pid`. The value may use the variable `p`, which is that process.
-    private static func limit(_ resource: Scarcity, _ name: String, of pid: String, to value: String) -> Self
-    {
+    func run() throws {
+        for shortage in shortages {
+            for isPrimary in [false, true] {
+                hosts[0].waitFor("matriarch status --check")
+                let primary = try hosts.primary()
+                let victim = isPrimary ? primary : try hosts.standby()
+                let observer = try #require(hosts.first { $0 !== victim })
+                try shortage.begin(victim)
+                observer.waitFor(Self.isRaised(shortage.alarm, on: victim.name))
+                if isPrimary, shortage.movesPrimary {
+                    hosts.waitForSuccessor(of: victim)
+                } else {
+                    // This is longer than `hang_timeout`, so a wrong failover would have happened.
+                    pause(.seconds(12))
+                    #expect(try hosts.primary() === primary, "\(shortage.alarm)")
+                }
+                try shortage.end(victim)
+                try hosts.waitUntilWhole()
+            }
+        }
+    }
+
+    /// A command that succeeds while the member `name` has the alarm.
+    private static func isRaised(_ alarm: (kind: String, part: String?), on name: String) -> String {
+        let key = [("kind", alarm.kind), ("member", name)] + (alarm.part.map { [("part", $0)] } ?? [])
+        let filters = key.map { #"grep -F '"\#($0.0)":"\#($0.1)"'"# }.joined(separator: " | ")
+        return #"matriarch events --json | \#(filters) | tail -1 | grep -qF '"level":"alarm"'"#
+    }
+
+    private var shortages: [Shortage] {
+        let reserve =
+            "unshare -m sh -c 'mount -t proc proc /mnt; echo $0 > /mnt/sys/net/ipv4/ip_local_reserved_ports'"
+        return [
+            limit(.processes, "nproc", to: "1"),
+            limit(.memory, "as", to: "$(( ($(ps -o vsz= -p $p) + 64) * 1024 ))"),
+            limit(.descriptors, "nofile", to: "3"),
+            typed(
+                .sharedMemory, begin: "mount -o remount,size=32m /dev/shm; ! cat /dev/zero > /dev/shm/filler",
+                end: "rm /dev/shm/filler"),
+            typed(.ports, begin: reserve + " 1024-65535", end: reserve + " ''"),
+            shortage(.packetSize) {
+                try network.cut($0.port, .large)
+            } end: {
+                try network.heal($0.port)
+            },
+            fullDisk, blockedLog,
+            typed(
+                .agentMemory, begin: "for i in 1 2 3; do pkill -KILL -x matriarchd; sleep 2; done",
+                end: "true"),
+        ]
+    }
+
+    private func shortage(
+        _ resource: Scarcity, begin: @escaping (Host) throws -> Void, end: @escaping (Host) throws -> Void
+    ) -> Shortage {
+        Shortage(
+            alarm: (resource.alarm.kind, resource.alarm.part), movesPrimary: resource.needsFailover,
+            begin: begin, end: end)
+    }
+
+    private func typed(_ resource: Scarcity, begin: String, end: String) -> Shortage {
+        shortage(resource) {
+            try $0.type(begin)
+        } end: {
+            try $0.type(end)
+        }
+    }
+
+    /// Lowers a soft limit of the postmaster. The value may use the variable `p`, which is that process.
+    private func limit(_ resource: Scarcity, _ name: String, to value: String) -> Shortage {
         let prlimit =
-            "p=\(pid); setpriv --reuid=postgres --regid=postgres --clear-groups prlimit --pid $p --\(name)"
-        return Self(
-            resource: resource, begin: "\(prlimit) --noheadings -o SOFT > /run/limit; \(prlimit)=\(value):",
+            "p=$(pgrep -o -x postgres); setpriv --reuid=postgres --regid=postgres --clear-groups "
+            + "prlimit --pid $p --\(name)"
+        return typed(
+            resource, begin: "\(prlimit) --noheadings -o SOFT > /run/limit; \(prlimit)=\(value):",
             end: "\(prlimit)=$(tr -d ' ' < /run/limit):")
     }
 
-    /// The shortages that need neither systemd nor another member.
-    static let local = [
-        limit(.processes, "nproc", of: postmaster, to: "1"),
-        limit(.memory, "as", of: postmaster, to: "$(( ($(ps -o vsz= -p $p) + 64) * 1024 ))"),
-        limit(.descriptors, "nofile", of: postmaster, to: "3"),
-        Self(
-            resource: .sharedMemory,
-            begin: "mount -o remount,size=32m /dev/shm; ! cat /dev/zero > /dev/shm/filler",
-            end: "rm /dev/shm/filler"),
-    ]
+    /// A log file leaves only 60 MB free on the disk of the data directory.
+    private var fullDisk: Shortage {
+        let log = dataDirectory + "/log"
+        let fill = """
+            install -d -o postgres \(log)
+            fallocate --length=$(( $(df --output=avail -m \(log) | tail -1) - 60 ))M \(log)/postgresql.log
+            """
+        return Shortage(
+            alarm: ("disk-filling", nil), movesPrimary: true, begin: { try $0.type(fill) },
+            end: { try $0.type("rm -f \(log)/postgresql.log") })
+    }
 
-    /// A command that succeeds while the member `name` has the alarm about this shortage.
-    func isNamed(on name: String) -> String {
-        let key = [("kind", resource.alarm.kind), ("member", name), ("part", resource.alarm.part)]
-        let filters = key.map { #"grep -F '"\#($0.0)":"\#($0.1)"'"# }.joined(separator: " | ")
-        return #"matriarch events --json | \#(filters) | tail -1 | grep -qF '"level":"alarm"'"#
+    private var blockedLog: Shortage {
+        let flood = """
+            ! timeout 3 setpriv --reuid=postgres psql -X -h /run/matriarch -p 5433 <<'END'
+            do $$ begin for i in 1..4000 loop raise log '%', repeat('x', 8000); end loop; end $$
+            END
+            """
+        return shortage(.log) {
+            try signalLogReader($0, SIGSTOP)
+            try $0.type(flood)
+        } end: {
+            try signalLogReader($0, SIGCONT)
+        }
     }
 }
 
 @Suite(
-    "Shortages on machines with systemd", .serialized, .requiresRoot, .requiresMachines,
+    "Shortages in installed clusters", .serialized, .requiresRoot, .requiresMachines,
     .requiresPrograms("matriarchd", "matriarch", "matriarch-guard", "matriarch-proxy"))
-struct SystemdScarcityTests {
-    private static let flood =
-        "do $$ begin for i in 1..4000 loop raise log '%', repeat('x', 8000); end loop; end $$"
-    private static let sysctl = "mount -t proc proc /mnt; echo $0 > /mnt/sys/net/ipv4/ip_local_reserved_ports"
-
-    private static let shortages =
-        ShellShortage.local + [
-            ShellShortage(
-                resource: .ports,
-                begin: "unshare -m sh -c '\(sysctl)' 1024-65535",
-                end: "unshare -m sh -c '\(sysctl)' ''"),
-            ShellShortage(
-                resource: .agentMemory,
-                begin: "for i in 1 2 3; do pkill -KILL -x matriarchd; sleep 2; done", end: "true"),
-            ShellShortage(
-                resource: .log,
-                begin: """
-                    cat > /run/flood.sql <<'END'
-                    \(flood)
-                    END
-                    pkill -STOP -x systemd-journal
-                    ! timeout 3 setpriv --reuid=postgres psql -X -h /run/matriarch -p 5433 < /run/flood.sql
-                    """, end: "pkill -CONT -x systemd-journal"),
-        ]
+struct InstalledScarcityTests {
+    private static let diskSize = "1g"
 
     @Test("Each shortage is named under the packaged units, and moves the primary only if that helps")
-    func shortages() throws {
+    func units() throws {
         try SystemdCluster.with(3) { cluster in
-            try cluster.install()
-            for shortage in Self.shortages {
-                for isPrimary in [false, true] {
-                    cluster.machines[0].waitFor("matriarch status --check")
-                    let primary = try cluster.primary()
-                    let victim = isPrimary ? primary : try cluster.standby()
-                    let observer = try #require(cluster.machines.first { $0 !== victim })
-                    try victim.type(shortage.begin)
-                    if shortage.resource == .ports {
-                        // The client runs on another machine, because it needs a local port too.
-                        try observer.type("! pg_isready -h \(victim.address) -t 2")
-                    }
-                    observer.waitFor(shortage.isNamed(on: victim.name))
-                    if isPrimary, shortage.resource.needsFailover {
-                        cluster.waitForSuccessor(of: victim)
-                    } else {
-                        // This is longer than `hang_timeout`, so a wrong failover would have happened.
-                        pause(.seconds(12))
-                        #expect(try cluster.primary() === primary, "\(shortage.resource)")
-                    }
-                    try victim.type(shortage.end)
-                    try cluster.waitUntilWhole()
-                }
-            }
+            let home = "/var/lib/matriarch"
+            try cluster.install(
+                preparation: """
+                    mkdir -p \(home)
+                    mount -t tmpfs -o size=\(Self.diskSize),mode=750,uid=postgres,gid=postgres tmpfs \(home)
+                    """)
+            try ShortageTrial(
+                hosts: cluster.machines, network: cluster.network, dataDirectory: home + "/postgres"
+            ) {
+                try $0.type("pkill -\($1) -x systemd-journal")
+            }.run()
         }
+    }
+
+    @Test("Each shortage is named in containers, and moves the primary only if that helps")
+    func containers() throws {
+        let claim = try Registry.claim(Machine())
+        defer { #expect(throws: Never.self) { try Registry.release(claim) } }
+        let network = try Network(tag: claim.tag, nodes: 3)
+        try Container.prepareContext(in: claim)
+        let peers = network.ports.map(\.address).joined(separator: ",")
+        var containers: [Container] = []
+        defer { for container in containers { container.remove() } }
+        for (index, port) in network.ports.enumerated() {
+            let name = "pg\(index + 1)"
+            let variables = [
+                "MATRIARCH_NODE_NAME=\(name)", "MATRIARCH_PEERS=\(peers)", "MATRIARCH_BOOTSTRAP_EXPECT=3",
+            ]
+            containers.append(
+                try Container(name, port: port, claim: claim, variables: variables, volumeSize: Self.diskSize)
+            )
+        }
+        for container in containers { try container.waitUntilStarted() }
+        try containers.waitUntilWhole()
+        try ShortageTrial(hosts: containers, network: network, dataDirectory: "/data/postgres") {
+            try $0.logReader.signal($1)
+        }.run()
     }
 }

@@ -9,6 +9,7 @@ import Testing
 /// Machines with a switch between them, and packages to install there.
 final class SystemdCluster {
     let machines: [SystemdMachine]
+    let network: Network
     let claim: Claim
 
     /// The release of Debian, and the major version of its PostgreSQL.
@@ -72,7 +73,7 @@ final class SystemdCluster {
         let claim = try Registry.claim(Machine())
         self.claim = claim
         do {
-            let network = try Network(tag: claim.tag, nodes: count)
+            network = try Network(tag: claim.tag, nodes: count)
             machines = try network.ports.enumerated().map { index, port in
                 try SystemdMachine("pg\(index + 1)", image: image, port: port, claim: claim)
             }
@@ -110,11 +111,14 @@ final class SystemdCluster {
     // MARK: the cluster
 
     /// Installs the package on all machines, and starts a cluster of them.
-    func install() throws {
+    ///
+    /// - Parameter preparation: A script that each machine runs before its first start.
+    func install(preparation: String = "true") throws {
         let package = try package()
         for machine in machines {
             try machine.take(package)
             try machine.type("apt install ./matriarch_*.deb", within: .seconds(300))
+            try machine.type(preparation)
         }
         try start()
     }
@@ -143,56 +147,11 @@ final class SystemdCluster {
         }
     }
 
-    private struct Report: Decodable {
-        struct Member: Decodable {
-            let name: String, state: String, role: String
-            /// A check of the machine fails when that is busy, as it is with tests.
-            let serving: Bool
-        }
-        let primary: String?
-        let writable: Bool
-        let members: [Member]
-    }
+    func primary() throws -> SystemdMachine { try machines.primary() }
+    func standby() throws -> SystemdMachine { try machines.standby() }
+    func waitForSuccessor(of old: SystemdMachine) { machines.waitForSuccessor(of: old) }
 
-    private func report(by machine: SystemdMachine) -> Report? {
-        guard let text = try? machine.attempt("matriarch status --json").output else { return nil }
-        return try? JSONDecoder().decode(Report.self, from: Data(text.utf8))
-    }
-
-    func primary() throws -> SystemdMachine {
-        let name = machines.lazy.compactMap { self.report(by: $0) }.first { $0.writable }?.primary
-        // Thrown, not recorded: some wait until there is one.
-        guard let name else { throw LabError("nobody is primary") }
-        return try self[name]
-    }
-
-    func standby() throws -> SystemdMachine {
-        let primary = try primary()
-        return try #require(machines.first { $0.name != primary.name })
-    }
-
-    /// Waits until another one than `old` takes writes: for a lease the others still believe in a lost one.
-    func waitForSuccessor(of old: SystemdMachine) {
-        waitUntil("another than \(old.name) is primary", within: .seconds(120), every: .milliseconds(300)) {
-            (try? primary().name).map { $0 != old.name } == true
-        }
-    }
-
-    /// Waits until so many members are in order, as the first of them sees it.
     func waitUntilWhole(_ count: Int = 3, sourceLocation: SourceLocation = #_sourceLocation) throws {
-        let isWhole = waitUntil(
-            "\(count) members are in order", within: .seconds(120), every: .milliseconds(300),
-            sourceLocation: sourceLocation
-        ) {
-            let last = machines.lazy.compactMap { self.report(by: $0) }.first
-            guard let last, last.writable else { return false }
-            return last.members.filter { $0.state == "started" && $0.serving }.count == count
-        }
-        if isWhole { return }
-        let words = machines.map { machine in
-            let script = "matriarch status; journalctl --no-pager -n 40 -u 'matriarch*'"
-            return "--- \(machine.name)\n" + ((try? machine.attempt(script).output) ?? "switched off\n")
-        }
-        throw LabError(words.joined())
+        try machines.waitUntilWhole(count, sourceLocation: sourceLocation)
     }
 }

@@ -7,7 +7,7 @@ import Testing
 @testable import Lab
 
 /// A Debian with systemd as process 1, in a network namespace of its own.
-final class SystemdMachine {
+final class SystemdMachine: ShellHost {
     let name: String
     let address: String
     private let image: String
@@ -97,7 +97,7 @@ final class SystemdMachine {
     }
 
     /// Types commands in a shell of root's.
-    func attempt(_ script: String, within limit: Duration = .seconds(120)) throws -> Tool.Outcome {
+    func attempt(_ script: String, within limit: Duration) throws -> Tool.Outcome {
         let inside =
             ["nsenter", "-t", try SystemdMachine.firstProcess(below: process)] + [
                 "-m", "-p", "-u", "-i", "-n", "-C",
@@ -105,16 +105,6 @@ final class SystemdMachine {
         let variables = ["PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LC_ALL=C.UTF-8"]
         return try Tool.attempt(
             inside + ["env", "-i"] + variables + ["bash", "-euc", "cd\n" + script], within: limit)
-    }
-
-    /// The same; what fails is an error with everything that was said.
-    @discardableResult
-    func type(_ script: String, within limit: Duration = .seconds(120)) throws -> String {
-        let outcome = try attempt(script, within: limit)
-        if outcome.status == 0 { return outcome.output }
-        throw LabError(
-            "\(name)# \(script)\nended with \(outcome.status)\n\(outcome.output.suffix(4000))"
-                + outcome.error.suffix(4000))
     }
 
     /// Copies a file of ours into root's home.
@@ -128,14 +118,6 @@ final class SystemdMachine {
     func take(directory: String) throws {
         let root = "/proc/\(try SystemdMachine.firstProcess(below: process))/root"
         try Tool.run(["cp", "-a", "--parents", directory, root], within: .seconds(300))
-    }
-
-    /// Waits until a script succeeds.
-    func waitFor(_ script: String, sourceLocation: SourceLocation = #_sourceLocation) {
-        waitUntil(
-            "\(name)# \(script)", within: .seconds(120), every: .milliseconds(300),
-            sourceLocation: sourceLocation
-        ) { (try? attempt(script).status) == 0 }
     }
 
     /// A property of a unit, such as `MainPID`.

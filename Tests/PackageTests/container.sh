@@ -1,7 +1,8 @@
 #!/bin/bash
 # container.sh IMAGE ROOM CONTEXT DOCKERFILE [NAME=VALUE…]: does step by step what a Dockerfile says, with IMAGE in the place
 # of its FROM, and then runs what its ENTRYPOINT says with these variables, in the network namespace that we stand in. On
-# machines without a container engine; only the instructions that ours has are known.
+# machines without a container engine; only the instructions that ours has are known. If the variable volume_size is set,
+# /data is an empty file system of that size.
 set -eu
 export image=$1 room=$2 context=$3 dockerfile=$4 name=container here=${0%/*}
 shift 4
@@ -20,5 +21,6 @@ while read -r instruction rest; do
         *) echo "container.sh does not know $instruction" >&2; exit 1 ;;
     esac
 done < <(sed -e ":next" -e "/\\\\$/{N;s/\\\\\n//;b next}" "$dockerfile")
+[ -z "${volume_size:-}" ] || { mkdir -p data; mount -t tmpfs -o "size=$volume_size,mode=755" tmpfs data; }
 move_in
 exec env -i "${variables[@]}" "$@" "${entrypoint[@]}"' container "$@"

@@ -183,7 +183,7 @@ struct OrderTests {
             .answer(id: 1, .stalled(false)), .answer(id: 1, .marked(3, hosts: ["::1", "10.0.0.1"])),
             .answer(id: 1, .marked(3, hosts: [])), .answer(id: 1, .marked(3, hosts: nil)),
             .answer(id: 1, .touched([1, 2])), .answer(id: 1, .touched([])), .answer(id: 1, .touched(nil)),
-            .askState, .welcome, .refused("why"), .ignored("epoch 7 was seen"), .state(state),
+            .askState, .welcome, .stopping, .refused("why"), .ignored("epoch 7 was seen"), .state(state),
         ]
         for message in messages { #expect(ProxyControlMessage(message.text) == message) }
     }

@@ -116,6 +116,20 @@ import Testing
         expectRecovery(cluster)
     }
 
+    @Test func aSwitchoverFromABlockedLogKeepsCommitsThatTheTargetLacks() throws {
+        let (cluster, primary, others) = try whole(isQuorum: false)
+        primary.resources.isLogBlocked = true
+        cluster.run(for: .seconds(7))
+        primary.dropLargePackets(true)
+        cluster.run(for: .milliseconds(500))
+        cluster.switchover(to: others[0].id, at: primary.id)
+        cluster.run(for: .seconds(30))
+        #expect(primary.postgres.isWritable)
+        primary.resources.isLogBlocked = false
+        primary.dropLargePackets(false)
+        expectRecovery(cluster)
+    }
+
     @Test(arguments: 1...4 as ClosedRange<UInt64>) func aPrimaryThatLosesLargePacketsIsReplaced(seed: UInt64)
         throws
     {

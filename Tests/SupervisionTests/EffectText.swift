@@ -93,7 +93,9 @@ enum EffectText {
         case .stop(let bound, let drain, let dispensable, let successor, _):
             "stop within \(bound.milliseconds) ms"
                 + (drain > .zero ? ", draining for \(drain.milliseconds) ms" : "")
-                + (successor.map { ", flushing to \($0)" } ?? "")
+                + (successor.map {
+                    ", flushing to \($0.standby)\($0.isRequired ? ", which must succeed" : "")"
+                } ?? "")
                 + (dispensable.isEmpty ? "" : ", leaving behind \(dispensable.joined(separator: ","))")
         case .freeze: order.name
         case .checkpoint(_, let warming): order.name + (warming.map { ", warming \($0.member)" } ?? "")

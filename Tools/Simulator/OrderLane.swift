@@ -75,8 +75,9 @@ final class OrderLane {
         case .initialize(let attempt, _): initialize(attempt, done)
         case .startStandby(let configuration): startStandby(configuration, done)
         case .startPrimary(let configuration): startPrimary(configuration, job, done)
-        case .stop(let bound, let drain, let dispensable, _, let isPatient):
+        case .stop(let bound, let drain, let dispensable, let flush, let isPatient):
             after(drain == .zero ? .zero : time(1, upTo: drain.milliseconds)) { [self] in
+                if let flush, flush.isRequired { return stop(bound, after: flush, done) }
                 let checkpoint = isPatient ? postgres.bulk?.checkpointTime : nil
                 stop(bound + (checkpoint ?? .zero), leavingBehind: dispensable, done)
             }
@@ -217,6 +218,17 @@ final class OrderLane {
         // The guard kills at the bound; what hangs then is the guard.
         waitUp(bound + .seconds(5), until: { [self] in !postgres.isAlive }) { reached in
             done(reached ? .done : .failed("not every process is gone"))
+        }
+    }
+
+    /// Stops Postgres only if the standby receives all WAL that has been written so far.
+    private func stop(_ bound: Duration, after flush: FinalFlush, _ done: @escaping Done) {
+        let end = postgres.position.lsn
+        func isConfirmed() -> Bool {
+            postgres.server?.senders.values.contains { $0.name == flush.standby && $0.flushed >= end } ?? true
+        }
+        waitUp(.seconds(10), until: isConfirmed) { [self] reached in
+            reached ? stop(bound, leavingBehind: [], done) : done(.impossible("the standby lacks commits"))
         }
     }
 

@@ -273,12 +273,16 @@ upgrade = Stage(
     without=tagged("slotUpgrade"),
     after=(*ALL_BUILT, "fetch 18"),
 )
+INSTALLED_SHORTAGES = "^PackageTests.InstalledScarcityTests"
 package = Stage(
     "package",
     tests=("^PackageTests",),
-    without=tagged("watchdog", "debianUpgrade", "ansible"),
+    without=(*tagged("watchdog", "debianUpgrade", "ansible"), INSTALLED_SHORTAGES),
     after=(*ALL_BUILT, "Debian image"),
     share=3,
+)
+installed_shortages = replace(
+    package, name="shortages", tests=(INSTALLED_SHORTAGES,), without=(), minutes=40
 )
 ansible = replace(
     package,
@@ -345,6 +349,7 @@ def parts(seed: int) -> dict[str, list[Stage]]:
     """What `PART` names. `make test-release` runs all but the figures, which are `make bench`'s."""
     return {
         "package": [replace(package, after=(*package.after, "fetch 18", "rpm"))],
+        "shortages": [installed_shortages],
         "ansible": [ansible],
         "debian13": [
             replace(

@@ -72,7 +72,10 @@ public struct PostgresError: Error, Hashable, Sendable, CustomStringConvertible 
     }
 
     /// The resource that the server or the agent has run out of, or nil if the error has another cause.
-    /// Postgres reports some shortages as internal or file errors, so the system's message is examined first.
+    ///
+    /// Postgres reports some shortages as internal or file errors, so the message is examined first. The
+    /// agent's sessions get English messages, except early in a login. The SQLSTATE covers those translated
+    /// messages: at that stage Postgres uses 53000 only for EMFILE and ENFILE (`errcode_for_file_access`).
     var shortage: Shortage.Resource? {
         if let named = Shortage.Resource(namedIn: message) { return named }
         if isForkFailure { return .processes }
@@ -114,7 +117,8 @@ extension Shortage.Resource {
     init?(namedIn message: String) {
         let phrases: [(String, Shortage.Resource)] = [
             ("Too many open files", .descriptors), ("out of shared memory", .sharedMemory),
-            ("could not resize shared memory segment", .sharedMemory), ("Cannot allocate memory", .memory),
+            ("could not resize shared memory segment", .sharedMemory),
+            ("too many dynamic shared memory segments", .sharedMemory), ("Cannot allocate memory", .memory),
             ("out of memory", .memory), ("failed to map segment", .memory),
             ("No buffer space available", .memory),
         ]

@@ -45,7 +45,7 @@ extension OperationContext {
                 ClientSessionDrain(context: self).awaitLogins(within: draining / 5)
             }
             if draining > .zero || successor != nil {
-                bound = max(bound, ClientSessionDrain(context: self).flush(to: successor))
+                bound = max(bound, try ClientSessionDrain(context: self).flush(to: successor))
             }
             found.drainTime = began.elapsed
             found.slots = try SlotPositionSaver(context: self).keepingSlotPositions {
@@ -76,7 +76,7 @@ extension OperationContext {
         case .clients(.endIdle): try IdleSessions.end(in: self)
         case .clients(.drain(let limit)):
             ClientSessionDrain(context: self, sparing: listenerMark).drain(within: limit)
-            _ = ClientSessionDrain(context: self).flush(to: nil)
+            _ = try ClientSessionDrain(context: self).flush(to: nil)
         case .archive(let plan): found.archive = try ArchiveMaintenanceRun(plan: plan).run(in: self)
         case .makeRoom(let plan) where plan.source != nil:
             found.fitsClone = try DiskCleanup(plan: plan).fitsClone(in: self)

@@ -4,7 +4,7 @@ public import Supervision
 internal import Synchronization
 
 /// Looks for the shortages that a login does not report as an error: a blocked server log, a postmaster
-/// without free descriptors, and a full /dev/shm (docs/internals/resources.md).
+/// without free descriptors, a full /dev/shm, and a lack of local ports (docs/internals/resources.md).
 public final class ResourceProbe: Sendable {
     /// A timeout that in practice never expires. A test message is waited for and not repeated, because each
     /// blocked attempt would hold a connection slot.
@@ -41,6 +41,7 @@ public final class ResourceProbe: Sendable {
         try thread.start(name: "pg-resources") { [self] isWanted, before in
             let began = BootClock.now()
             checkSharedMemory()
+            checkPorts()
             let pid = isWanted ? Postmaster.find(instance)?.entry.pid : nil
             // A postmaster without descriptors accepts no session, so the log can't be tested.
             let isFull = pid.map { !isOutOfDescriptors($0) && isLogFull($0) } ?? false
@@ -65,6 +66,12 @@ public final class ResourceProbe: Sendable {
                 .sharedMemory,
                 "/dev/shm is full (its size is \(space.total.byteSize)), so parallel queries fail, and "
                     + "Postgres may be unable to start"))
+    }
+
+    private func checkPorts() {
+        guard Sockets.isOutOfLocalPorts else { return }
+        let symptom = "all local ports are in use, so new connections from this machine can fail"
+        tell(Shortage(.ports, symptom + ResourceLimits(of: nil).describe(.ports)))
     }
 
     private func isOutOfDescriptors(_ postmaster: Int32) -> Bool {

@@ -77,6 +77,7 @@ final class ControlSocket {
         loop.unwatch(listener)
         close(listener)
         unlink(path)
+        if let agent { send(.stopping, to: agent) }
         for connection in connections { drop(connection) }
     }
 
@@ -174,7 +175,7 @@ final class ControlSocket {
                     "another agent controls the proxy, or this agent has not registered with the proxy yet"),
                 to: fd)
         case .answer(let id, let answer) where fd == agent: questions.removeValue(forKey: id)?(answer)
-        case .welcome, .refused, .ignored, .state, .clients, .tally, .ask, .answer:
+        case .welcome, .stopping, .refused, .ignored, .state, .clients, .tally, .ask, .answer:
             send(
                 .refused("internal error: the proxy received a reply to a request that it did not send"),
                 to: fd)

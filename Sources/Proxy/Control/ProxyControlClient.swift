@@ -18,6 +18,8 @@ public final class ProxyControlClient {
     public enum ConnectionReport: Equatable, Sendable {
         case connected
         case lost(String)
+        /// The proxy was asked to exit, so the loss of the connection that follows is no crash.
+        case stopping
         /// The proxy rejected a message, for example because a newer agent controls it.
         case refused(String)
         /// The proxy ignored a route, because it already knows of a primary with a higher epoch (election
@@ -177,6 +179,7 @@ public final class ProxyControlClient {
         case .welcome:
             isConnected = true
             tell(.connected)
+        case .stopping: tell(.stopping)
         // Drop the text from the colon on. There the proxy quotes a message that it did not understand, which
         // may contain the secret keys of `hopSettings`.
         case .refused(let why): tell(.refused(String(why.prefix { $0 != ":" })))

@@ -15,6 +15,7 @@ internal import Platform
 ///     list <start>                       any peer asks for a page of clients; the proxy answers
 ///                                        `clients <client> …`, with no clients after the last page
 ///     sessions step= epoch= timeout=     see `ProxySessionCommand`; the proxy answers `tally key=value …`
+///     stopping                           the proxy tells the agent that it was asked to exit
 ///     welcome | refused <why> | ignored <why> | state key=value …
 ///                                        the proxy's other replies
 enum ProxyControlMessage: Equatable {
@@ -30,6 +31,7 @@ enum ProxyControlMessage: Equatable {
     case tally(SessionTally)
     case askState
     case welcome
+    case stopping
     case refused(String)
     case ignored(String)
     case state(ProxyState)
@@ -106,6 +108,7 @@ enum ProxyControlMessage: Equatable {
             guard let state = ProxyState(fields: KeyValueFields(rest)) else { return nil }
             self = .state(state)
         case "welcome": self = .welcome
+        case "stopping": self = .stopping
         case "refused": self = .refused(rest)
         case "ignored": self = .ignored(rest)
         default: return nil
@@ -127,6 +130,7 @@ enum ProxyControlMessage: Equatable {
         case .tally(let tally): "tally \(tally.text)"
         case .askState: "state"
         case .welcome: "welcome"
+        case .stopping: "stopping"
         case .refused(let why): "refused \(why)"
         case .ignored(let why): "ignored \(why)"
         case .state(let state): "state \(state.text)"

@@ -31,7 +31,8 @@ public indirect enum PostgresOperation: Hashable, Codable, Sendable {
     ///   short.
     /// - `isPatient` makes `bound` count from the last progress of the shutdown checkpoint.
     case stop(
-        bound: Duration, draining: Duration = .zero, leavingBehind: [String] = [], flushingTo: String? = nil,
+        bound: Duration, draining: Duration = .zero, leavingBehind: [String] = [],
+        flushingTo: FinalFlush? = nil,
         isPatient: Bool = false)
     /// Stops the standby from receiving WAL: closes the gate, terminates the walreceiver, and waits until the
     /// final end of the local WAL is known.
@@ -298,5 +299,19 @@ public struct PostgresOutcome: Hashable, Codable, Sendable {
         self.result = result
         self.report = report
         self.slots = slots
+    }
+}
+
+/// The wait for the standby that will be promoted, before a shutdown that will be cut short.
+public struct FinalFlush: Hashable, Codable, Sendable {
+    /// The `application_name` of the standby.
+    public var standby: String
+    /// Whether acknowledged commits may exist only on the primary. If the standby does not confirm them, the
+    /// order then ends as `impossible` and leaves Postgres running. Otherwise the shutdown only gets more
+    /// time.
+    public var isRequired: Bool
+
+    public init(to standby: String, isRequired: Bool) {
+        (self.standby, self.isRequired) = (standby, isRequired)
     }
 }

@@ -42,6 +42,8 @@ public struct Crash: Hashable, Sendable {
 
     /// How long a crash is remembered.
     public static let window = Duration.seconds(600)
+    /// The most crashes that are remembered for each program.
+    public static let limit = 100
 
     public init(of program: Program, at: Instant, cause: String? = nil) {
         (self.program, self.at, self.cause) = (program, at, cause)

@@ -14,7 +14,8 @@ struct Switchover: Sendable {
         /// The target is being prepared: it needs copies of the logical slots, a vote and a replication
         /// stream. Clients can still write.
         case preparing
-        /// New clients must wait, and Postgres is being stopped. The switchover can no longer be aborted.
+        /// New clients must wait, and Postgres is being stopped. The switchover is now abandoned only
+        /// if a required `FinalFlush` fails.
         case closed
         /// Postgres has stopped. Next the agent withdraws the permission to run a primary from
         /// matriarch-guard, the parent process of Postgres, and then gives up the Raft leadership.

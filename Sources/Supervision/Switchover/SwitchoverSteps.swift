@@ -99,13 +99,12 @@ extension Rule {
         applies: { $0.switchover.run?.isStopped == false && $0.fence.isPostgresAlive },
         action: { node in
             let (drain, left) = (node.restOfDrain ?? node.settings.drainTimeout, node.standbysLeftBehind)
-            let successor = node.successorOfCutShutdown?.synchronousName
             // With a blocked log no session can end, because a terminated session writes to the log.
             let most = node.health.isLogBlocked ? Duration.seconds(1) : drain
             return .order(
                 .stop(
                     bound: node.switchoverStopTimeout, draining: min(drain, most), leavingBehind: left,
-                    flushingTo: successor))
+                    flushingTo: node.finalFlush))
         })
 
     static let switchoverKill = Rule(
@@ -205,13 +204,16 @@ extension Node {
         return document.leastAcknowledgements > 0 ? settings.stopTimeout : Node.usualStopTimeout
     }
 
-    /// The switchover target if the shutdown may be killed at `switchoverStopTimeout`; otherwise nil. The
-    /// agent then first waits for this member to flush the WAL.
-    fileprivate var successorOfCutShutdown: Member? {
-        guard let run = switchover.run,
-            health.isLogBlocked || run.expectsSlowShutdown && document?.durability.isQuorum == true
-        else { return nil }
-        return document?.member(run.target)
+    /// The wait for the switchover target if the shutdown may be killed at `switchoverStopTimeout`; otherwise
+    /// nil. The target must succeed with asynchronous replication, because a Postgres with a blocked log
+    /// can't start again to supply the missing WAL.
+    fileprivate var finalFlush: FinalFlush? {
+        guard let run = switchover.run, let document, let target = document.member(run.target) else {
+            return nil
+        }
+        let isQuorum = document.durability.isQuorum
+        guard health.isLogBlocked || run.expectsSlowShutdown && isQuorum else { return nil }
+        return FinalFlush(to: target.synchronousName, isRequired: !isQuorum)
     }
 
     /// The application names of the standbys that a planned shutdown does not wait for. Clients are waiting
@@ -288,6 +290,14 @@ extension Node {
         record(.switchoverAbandoned, .warning, "the switchover was abandoned: \(reason)")
         switchover.abandon(at: now)
         if let job = jobs.cancelSwitchoverCheckpoint() { emit(.cancelOrder(job.id)) }
+    }
+
+    /// Abandons the switchover, because its target lacks acknowledged commits and Postgres was left running.
+    mutating func keepUnsentCommits() {
+        guard let target = switchover.run?.target else { return }
+        abandonSwitchover(
+            because: "\(target) has not confirmed the last commits, which would be lost. \(me) stays the "
+                + "primary; repair its log first")
     }
 
     /// Notes the progress of a switchover or restart, before the rules are evaluated.

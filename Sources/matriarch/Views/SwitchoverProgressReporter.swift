@@ -73,7 +73,8 @@ struct SwitchoverProgressReporter: PrimaryChangeReporter {
     func wasAbandoned(_ report: StatusReport) -> Bool {
         guard report.knows(requested) else { return false }
         if let region { return report.isLed(outside: region) }
-        return stage == .stopping && report.switchoverTo == nil && report.primary == old
+        // The stage `promoting` begins as soon as the old primary accepts no clients, which it may do again.
+        return [.stopping, .promoting].contains(stage) && report.switchoverTo == nil && report.primary == old
             && report.term == before.term
     }
 

@@ -46,7 +46,7 @@ final class ProxyLink {
     private var silence: TimerID?
     private static let hangSeconds = 10
     /// The proxy that was connected last, with the kernel's count of OOM kills at that time. It is nil after
-    /// the agent has terminated that proxy on purpose.
+    /// that proxy was terminated on purpose.
     private var known: (process: Int32, kills: UInt64?)?
     var hops: ClientAddressForwarding?
     var onCrash: (Crash) -> Void = { _ in }
@@ -75,6 +75,7 @@ final class ProxyLink {
         ) { [weak self] report in
             switch report {
             case .connected: self?.connected()
+            case .stopping: self?.known = nil
             case .lost(let reason): self?.lost(reason)
             // An ignored route is normal right after a switchover, when the former primary's agent can still
             // send a route of an older epoch (election term) than the proxy has seen.

@@ -68,7 +68,7 @@ final class CertificateWatch {
             onEvent?(.notice, "the new certificates were loaded, and are used from now on")
             warn()
         } catch {
-            let text = "the new certificate can't be used, so the current one stays in use: \(error)"
+            let text = "a new certificate could not be loaded, so the current one stays in use: \(error)"
             if text != failure { onEvent?(.warning, text) }
             failure = text
         }

@@ -22,8 +22,6 @@ struct AgentRunFile {
         var crashes: [Entry] = []
     }
 
-    private static let mostCrashes = 100
-
     private let path: String
     private var content: Content
 
@@ -43,7 +41,7 @@ struct AgentRunFile {
             content.crashes.append(.init(time: now, cause: cause.map { $0 + limits.describe(.memory) }))
         }
         let recent = now - Crash.window.wholeSeconds...now
-        content.crashes = content.crashes.filter { recent.contains($0.time) }.suffix(Self.mostCrashes)
+        content.crashes = content.crashes.filter { recent.contains($0.time) }.suffix(Crash.limit)
         (content.running, content.kills) = (own, OOMKillCounter.kills)
         write()
     }

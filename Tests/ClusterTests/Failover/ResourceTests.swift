@@ -33,9 +33,7 @@ extension RealPostgres {
             var found: ShownProblem?
             try cluster.until("\(alarm) is raised for \(node.name)", within: Arena.timeout) {
                 // The proxy meets a shortage only when a new client arrives.
-                if [.ports, .proxyDescriptors].contains(resource) {
-                    _ = try? Session(node.entrance, within: .seconds(1))
-                }
+                if resource == .proxyDescriptors { _ = try? Session(node.entrance, within: .seconds(1)) }
                 found = try observer.problems(ofKind: alarm.kind).first {
                     $0.member == node.name && $0.part == alarm.part
                 }
@@ -166,6 +164,34 @@ extension RealPostgres {
         }
 
         @Test(
+            "A switchover from a blocked log is abandoned if the target lacks asynchronous commits",
+            .tags(.slow)
+        )
+        func laggingTarget() throws {
+            try trial(["synchronous_mode": "off"]) { cluster, trial, _ in
+                let primary = try cluster.primary()
+                let session = try Session(primary.database, within: .seconds(10))
+                let relief = try primary.run(outOf: .log)
+                try untilNamed(.log, on: primary, in: cluster)
+                let senders = try primary.walSenders()
+                for sender in senders { Processes.signal(SIGSTOP, sender) }
+                try session.run("insert into \(Writer.table) values (-1, 'unsent')")
+                let outcome = try cluster.others(than: primary)[0].command(
+                    "switchover", within: Arena.timeout)
+                #expect(
+                    outcome.status != 0 && outcome.error.contains("was aborted"),
+                    "\(outcome)")
+                #expect(try primary.command("events").output.contains("commits, which would be lost"))
+                for sender in senders { Processes.signal(SIGCONT, sender) }
+                try relief()
+                try cluster.until(cluster.isWhole, within: Arena.timeout)
+                try trial.writesGoOn()
+                #expect(
+                    try cluster.primary().value("select count(*) from \(Writer.table) where id = -1") == "1")
+            }
+        }
+
+        @Test(
             "A member that can't fork is no switchover target, and as primary it drops lost standbys",
             .tags(.slow))
         func withoutProcesses() throws {
@@ -209,6 +235,43 @@ extension RealPostgres {
             }
         }
 
+        @Test("Restarts of the proxy that an operator asks for are no restart loop", .tags(.slow))
+        func restarts() throws {
+            try trial { cluster, _, _ in
+                let standby = cluster.others(than: try cluster.primary())[0]
+                for _ in 1...4 {
+                    let proxy = try standby.signal(SIGTERM, .relay)
+                    try cluster.until("another proxy serves clients", within: Arena.timeout) {
+                        !Processes.isAlive(proxy)
+                            && (try? standby.value("select 1", at: standby.entrance)) != nil
+                    }
+                }
+                let end = Moment.current + .seconds(5)
+                try cluster.until("an alarm would have been raised") {
+                    try #require(try standby.problems(ofKind: "restart-loop").isEmpty)
+                    return .current > end
+                }
+            }
+        }
+
+        @Test("A member without local ports gets no advice about other things", .tags(.slow))
+        func portAdvice() throws {
+            try trial { cluster, _, _ in
+                let primary = try cluster.primary()
+                let standby = cluster.others(than: primary)[0]
+                let relief = try standby.run(outOf: .ports)
+                try untilNamed(.ports, on: standby, in: cluster)
+                _ = try standby.command("status", "--check")
+                try cluster.until("the member is not ready", within: Arena.timeout) {
+                    try !primary.problems(ofKind: "not-ready").isEmpty
+                }
+                for problem in try primary.problems(ofKind: "not-ready") {
+                    #expect(problem.remedy.contains("ip_local_port_range"), "\(problem)")
+                }
+                try relief()
+            }
+        }
+
         @Test("A log that fills the primary's disk is named, and the primary switches over", .tags(.slow))
         func logFillsTheDisk() throws {
             let cluster = try Arena.makeCluster()
@@ -233,6 +296,14 @@ extension RealPostgres {
                 try trial.writesGoOn()
                 try trial.expectNothingLost()
             }
+        }
+    }
+}
+
+extension ClusterNode {
+    fileprivate func walSenders() throws -> [Processes.Entry] {
+        try ProcessTable.children(of: try process(.postmaster).pid).filter {
+            ProcessTable.title(of: $0.pid).contains("walsender")
         }
     }
 }

@@ -85,12 +85,13 @@ import Testing
         let insert = "insert into t select from pg_logical_emit_message(true, 'test', repeat('x', 40000000))"
         _ = try client.query(insert, until: .after(.seconds(60)))
         kill(receiver.pid, SIGCONT)
-        try a.perform(.stop(bound: .zero, flushingTo: b.member.synchronousName))
+        let flush = FinalFlush(to: b.member.synchronousName, isRequired: false)
+        try a.perform(.stop(bound: .zero, flushingTo: flush))
         _ = try waitFor("the standby has it") { (try? b.sql("select count(*) from t")) == "1" ? true : nil }
 
         let alone = try Instance("c")
         try alone.found()
-        let report = try alone.perform(.stop(bound: .zero, flushingTo: b.member.synchronousName))
+        let report = try alone.perform(.stop(bound: .zero, flushingTo: flush))
         #expect(report.finalWALPosition != nil, "it was killed although no standby has its commits")
     }
 

@@ -1,4 +1,5 @@
 internal import Platform
+internal import Supervision
 
 /// Drains the primary before a planned stop: it terminates each client session at a moment when the session
 /// has no open transaction (docs/internals/switchover.md: Stopping).
@@ -32,6 +33,8 @@ struct ClientSessionDrain {
         "state = 'active' and backend_xid is not null and wait_event is distinct from 'SyncRep'"
     /// How long each step of `flush` may go without progress.
     private static let flushTimeout = Duration.seconds(2)
+    /// How long the next primary may go without progress if the stop depends on its confirmation.
+    private static let requiredFlushTimeout = Duration.seconds(10)
     /// The minimum shutdown timeout if the next primary has not confirmed all WAL, so that the shutdown
     /// itself has time to send the last commits.
     private static let sendingTime = Duration.seconds(5)
@@ -97,29 +100,35 @@ struct ClientSessionDrain {
     /// Flushes the WAL, so that commits with `synchronous_commit = off` or `local` survive even if Postgres
     /// is killed before its shutdown is complete.
     ///
-    /// - Parameter successor: the application name of the standby that will be promoted, or nil. If it is
-    ///   given, all sessions are terminated first, and the method waits until that standby has flushed all
-    ///   commits.
+    /// - Parameter successor: the standby that will be promoted, or nil. If it is given, all sessions are
+    ///   terminated first, and the method waits until that standby has flushed all commits.
     /// - Returns: the minimum timeout that the shutdown must be given.
-    func flush(to successor: String?) -> Duration {
+    /// - Throws: if the successor's confirmation is required and has not come.
+    func flush(to successor: FinalFlush?) throws(PermanentFailure) -> Duration {
+        var cause = "its WAL position made no progress"
         do {
-            if successor != nil { try endCommits() }
-            let end = Deadline.after(Self.flushTimeout)
-            let session = try context.statusQuery.connected(until: end)
-            guard let successor else {
-                _ = try session.query(SyncCommitEnforcer.emptyRecord, until: end)
-                return .zero
-            }
-            if try StandbyFlushWaiter(standby: successor, timeout: Self.flushTimeout).wait(on: session) {
-                return .zero
-            }
-            context.note(
-                "the standby to be promoted has not confirmed the last WAL yet, so the shutdown timeout is "
-                    + "extended")
+            if try isFlushed(to: successor) { return .zero }
         } catch {
             Log.warning("the WAL can't be flushed before the shutdown", [("error", "\(error)")])
+            cause = "\(error)"
         }
-        return successor == nil ? .zero : Self.sendingTime
+        guard let successor else { return .zero }
+        let text = "the standby to be promoted has not confirmed the last commits (\(cause))"
+        if successor.isRequired { throw PermanentFailure(text) }
+        context.note(text + ", so the shutdown timeout is extended")
+        return Self.sendingTime
+    }
+
+    private func isFlushed(to successor: FinalFlush?) throws -> Bool {
+        if successor != nil { try endCommits() }
+        let end = Deadline.after(Self.flushTimeout)
+        let session = try context.statusQuery.connected(until: end)
+        guard let successor else {
+            _ = try session.query(SyncCommitEnforcer.emptyRecord, until: end)
+            return true
+        }
+        let timeout = successor.isRequired ? Self.requiredFlushTimeout : Self.flushTimeout
+        return try StandbyFlushWaiter(standby: successor.standby, timeout: timeout).wait(on: session)
     }
 
     /// Terminates all client sessions, and waits until none of them can still commit, or until `flushTimeout`

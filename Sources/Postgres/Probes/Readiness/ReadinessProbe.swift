@@ -205,7 +205,19 @@ public final class ReadinessProbe: Sendable {
         SpaceCheck.run(at: instance, stateDirectory: stateDirectory, &report)
         if plan.triesProxy, let proxy { ClientCheck.tryProxy(at: proxy, on: plan.own.member, &report) }
         trySources(plan.sources, &memory.workingSources, &report)
+        Self.explainPortShortage(on: plan.own.member, &report)
         return report
+    }
+
+    /// Corrects the advice of the failed checks that open a TCP connection, if the machine has no local port
+    /// for such a connection.
+    private static func explainPortShortage(on member: MemberID, _ report: inout ReadinessReport) {
+        guard !report.faults.isEmpty, Sockets.isOutOfLocalPorts else { return }
+        for (index, fault) in report.faults.enumerated()
+        where fault.barsClients != true && [.login, .proxy, .replication].contains(where: fault.isOf) {
+            report.faults[index].reason += "; all local ports on \(member) are in use"
+            report.faults[index].remedy = Shortage.Resource.ports.remedy(on: member)
+        }
     }
 
     private func trySources(

@@ -68,8 +68,8 @@ public struct DiskSurvey: Hashable, Codable, Sendable {
     /// The `stage` of the alarm `disk-filling` while `isMostlyLog` is true.
     static let logStage = "log"
     static let logRemedy =
-        "delete or move old log files, and find out what fills the server log (log_statement, "
-        + "log_min_duration_statement, or a repeated error). No table needs to be dropped"
+        "delete or move old log files, and find out what fills them. For Postgres' log, that may be "
+        + "log_statement, log_min_duration_statement, or a repeated error. No table needs to be dropped"
 
     public init(_ text: String, isMostlyLog: Bool = false) {
         (self.text, self.isMostlyLog) = (text, isMostlyLog)

@@ -62,7 +62,10 @@ extension StatusReport {
             let lines = member.failingLines[check].map { ": \($0)" } ?? ""
             warn(.checkFails, part: check, ": check \(check) fails\(lines)", "checks")
             if check == Supervision.HealthChecks.Name.vm.rawValue, !lines.isEmpty {
-                found[found.count - 1].remedy = "reduce the load on \(name), or enlarge the machine"
+                found[found.count - 1].remedy =
+                    lines.contains("checkDisk")
+                    ? "free space on the disk of \(name), or enlarge it"
+                    : "reduce the load on \(name), or enlarge the machine"
             }
         }
         if member.pendingRestart {

@@ -8,8 +8,6 @@ struct CrashHistory: Sendable {
     private static let rapidWindow = Duration.seconds(60)
     /// A loop is over when the program has not crashed for this long.
     private static let calmTime = Duration.seconds(45)
-    /// The most crashes that are kept for each program.
-    static let limit = 100
 
     /// The crashes, oldest first for each program.
     private var crashes: [Crash] = []
@@ -19,7 +17,7 @@ struct CrashHistory: Sendable {
 
     mutating func record(_ crash: Crash) {
         crashes.removeAll { crash.at - $0.at >= Crash.window }
-        if crashes.count(where: { $0.program == crash.program }) >= Self.limit,
+        if crashes.count(where: { $0.program == crash.program }) >= Crash.limit,
             let oldest = crashes.firstIndex(where: { $0.program == crash.program })
         {
             crashes.remove(at: oldest)
