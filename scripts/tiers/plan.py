@@ -582,6 +582,7 @@ def gate(seed: int) -> list[Stage]:
     # These need Debian's packages for its own version, or upgrade to the newest.
     on_default = (
         "package",
+        "shortages",
         "versions",
         "sites",
         "moving",
