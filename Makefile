@@ -98,7 +98,7 @@ mutants:             ## which mistakes in the deciding code nobody notices; ONLY
 
 bench: build postgres ## all benchmarks; PART=releases: downtime, rejoin and idle cost beside the last release, or AGAINST=COMMIT
 	@for commit in $(AGAINST); do scripts/build-release $$commit || exit 1; done
-	$(if $(filter large,$(PART)),scripts/dependencies compare && scripts/fetch/patroni && tini -s --) \
+	$(if $(filter large throughput,$(or $(PART),throughput)),scripts/dependencies compare && scripts/fetch/patroni && tini -s --) \
 	$(BIN)/matriarch-lab bench $(PART:%=--only-%) $(AGAINST:%=--against $(CURDIR)/.build/releases/%/.build/release)
 	$(if $(PART),,@$(TIERS) test-long --part figures)
 

@@ -62,12 +62,20 @@ static SSL_CTX *new_context(void) {
     return NULL;
 }
 
+// Skips the search for a server's CA, whose result the proxy would not use. The proxy trusts a server only if
+// the handshake proves that it has one of the cluster's private keys (tls_keys_know).
+static int accept_chain(X509_STORE_CTX *chain, void *unused) {
+    (void)chain, (void)unused;
+    return 1;
+}
+
 static void prepare(void) {
     BIO_METHOD *method = openssl.BIO_meth_new(BIO_TYPE_SOURCE_SINK, "buffers");
     if (method && openssl.BIO_meth_set_read(method, read_input) && openssl.BIO_meth_set_write(method, write_output) &&
         openssl.BIO_meth_set_ctrl(method, control))
         buffers = method;
     connecting = new_context();
+    if (connecting) openssl.SSL_CTX_set_cert_verify_callback(connecting, accept_chain, NULL);
 }
 
 static SSL *new_leg(SSL_CTX *context) {
@@ -118,7 +126,7 @@ static void prepare_once(void) {
     pthread_once(&once, prepare);
 }
 
-tls_leg *tls_connect(void) {
+tls_leg *tls_connect_with_defaults(void) {
     prepare_once();
     SSL *leg = new_leg(connecting);
     if (leg) openssl.SSL_set_connect_state(leg);

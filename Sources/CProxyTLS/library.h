@@ -19,7 +19,11 @@
     X(SSL_get_peer_cert_chain) X(SSL_is_init_finished) X(SSL_new) X(SSL_read) X(SSL_set_accept_state) \
     X(SSL_set_bio) X(SSL_set_connect_state) X(SSL_shutdown) X(SSL_write) X(TLS_method) X(X509_cmp) X(X509_digest) \
     X(X509_get0_pubkey) X(X509_get_signature_info) X(X509_free) X(PEM_read_bio_X509) X(SSL_ctrl) \
-    X(SSL_CTX_set_alpn_select_cb) X(SSL_get0_alpn_selected)
+    X(SSL_CTX_set_alpn_select_cb) X(SSL_get0_alpn_selected) X(SSL_CTX_set_cert_verify_callback) \
+    X(SSL_group_to_name)
 
 #define DECLARE(name) __typeof__(name) *name;
 extern struct library { FUNCTIONS(DECLARE) } openssl;
+
+// Does the same as tls_connect, but offers the key exchange groups in OpenSSL's default order.
+tls_leg *tls_connect_with_defaults(void);

@@ -1,3 +1,4 @@
+import Glibc
 import Platform
 import TestSupport
 import Testing
@@ -92,6 +93,44 @@ struct TerminationTests {
         if ChosenPostgres.major >= 18 { ways.append("max_protocol_version=3.2") }
         // The second login of each way is greeted with the certificate that the first has seen.
         for way in ways.flatMap({ [$0, $0] }) { #expect(try outcome(of: psql(way)) == "t\n", "\(way)") }
+    }
+
+    /// Performs the proxy's side of a handshake with the server, and returns the number of its ClientHellos.
+    private func countClientHellos() throws -> Int {
+        let socket = try Sockets.connectBlocking(to: postgres.address, timeout: .seconds(30))
+        defer { close(socket) }
+        let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 1 << 16, alignment: 1)
+        defer { buffer.deallocate() }
+        _ = try Sockets.write(socket, StartupPacket.sslRequest)
+        try #require(try Sockets.read(socket, into: buffer) == .bytes(1))
+        let leg = try #require(ProxyTLSConnection(in: .init()))
+        var (hellos, count) = (0, 0)
+        while true {
+            let step = leg.decrypt(Bytes(rebasing: buffer[..<count]))
+            try #require(!step.hasFailed)
+            if leg.isEstablished { return hellos }
+            if !step.answer.isEmpty {
+                hellos += 1
+                _ = try Sockets.write(socket, step.answer)
+            }
+            count = recv(socket, buffer.baseAddress, buffer.count, 0)
+            try #require(count > 0)
+        }
+    }
+
+    @Test func theProxyOffersTheServersKeyExchangeGroupFirst() throws {
+        try route(epoch: 1)
+        // No single default order suits both groups, and the second must be found although the first is
+        // remembered.
+        for group in ["secp521r1", "prime256v1"] {
+            try postgres.psql("alter system set ssl_ecdh_curve = \(group)")
+            try replaceCertificate(name: group, withNewKey: false)
+            // This is repeated because the proxies of other tests in this process remember their groups too.
+            try waitUntil("one ClientHello suffices for \(group)") {
+                try #require(try outcome(of: psql("")) == "t\n")
+                return try countClientHellos() == 1
+            }
+        }
     }
 
     @Test(arguments: [false, true])

@@ -1,3 +1,5 @@
+public import Platform
+
 /// Patroni with an etcd on each of its machines.
 public final class PatroniCluster: Rival {
     public struct Settings {
@@ -10,6 +12,9 @@ public final class PatroniCluster: Rival {
         public var synchronousMode = "false"
         public var isStrict = false
         public var parameters: [String: String] = [:]
+        /// Postgres gets a certificate with the same kind of key as Matriarch's. Its standbys then use TLS
+        /// too.
+        public var hasTLS = false
         /// Data that Patroni did not create may have another role for replication.
         public var replication = (role: "replicator", password: LabSecrets.replicationPassword)
 
@@ -70,6 +75,7 @@ public final class PatroniCluster: Rival {
         let parameters =
             settings.parameters.map { "\($0): \($1)" }
             + (settings.isEager ? ["wal_retrieve_retry_interval: 100ms"] : [])
+        if settings.hasTLS { try Self.makeCertificate(on: machine) }
         try machine.write(
             try Checkout.read("benchmarks/compare/patroni.yml"),
             [
@@ -81,10 +87,46 @@ public final class PatroniCluster: Rival {
                 "START": settings.isEager ? "primary_start_timeout: 0" : "",
                 "PARAMETERS": "parameters: {\(parameters.joined(separator: ", "))}",
                 "SYNCHRONOUS": settings.synchronousMode, "STRICT": "\(settings.isStrict)",
-                "PASSWORD": LabSecrets.operatorPassword,
+                "SSL": settings.hasTLS ? "on" : "off", "PASSWORD": LabSecrets.operatorPassword,
                 "REPLICATOR": settings.replication.role, "REPLICATION": settings.replication.password,
             ], to: "patroni.yml")
         try machine.serve(programs + "/patroni", configuration(of: member))
+    }
+
+    private static func makeCertificate(on machine: BareMachine) throws {
+        try machine.run(
+            "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc",
+            "-subj",
+            "/CN=\(machine.name)", "-keyout", "server.key", "-out", "server.pem")
+    }
+
+    /// Starts HAProxy on one machine, with the configuration that Patroni's manual gives.
+    ///
+    /// - Returns: The endpoint at which HAProxy leads to the primary, and HAProxy's process.
+    public func startHAProxy(on member: Int) throws -> (endpoint: Endpoint, process: Processes.Entry) {
+        let machine = machines.all[member]
+        let servers = machines.all.map { "server \($0.name) \($0.address):5432 check port 8008" }
+        try machine.write(
+            try Checkout.read("benchmarks/compare/haproxy.cfg"),
+            ["SERVERS": servers.joined(separator: "\n    ")],
+            to: "haproxy.cfg")
+        try machine.serve(try Tool.path("haproxy"), "-db", "-f", "haproxy.cfg")
+        var endpoint = machine.endpoint
+        endpoint.port = 5000
+        // HAProxy takes every server for the primary until its first checks have failed.
+        try until("HAProxy leads only to the primary", within: .seconds(60)) {
+            machines.all.allSatisfy { _ in
+                (try? Session(endpoint, within: .seconds(1)).value("select pg_is_in_recovery()")) == "f"
+            }
+        }
+        guard
+            let process = machine.processes.first(where: {
+                Processes.executable($0.pid).hasSuffix("/haproxy")
+            })
+        else {
+            throw LabError("HAProxy does not run on \(machine.name)")
+        }
+        return (endpoint, process)
     }
 
     public func configuration(of member: Int) -> String { machines.all[member].directory + "/patroni.yml" }

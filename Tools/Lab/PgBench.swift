@@ -33,13 +33,16 @@ public enum PgBench {
     }
 
     /// - Parameter options: which transactions, and how.
+    /// - Parameter environment: further variables for pgbench.
     public static func run(
-        _ endpoint: Endpoint, _ options: [String], clients: Int, for length: Duration
+        _ endpoint: Endpoint, _ options: [String], clients: Int, for length: Duration,
+        environment: [String: String] = [:]
     ) throws -> Result {
         let outcome = try attempt(
             endpoint,
             options + ["-n", "-c", String(clients), "-j", String(min(clients, 2))]
-                + ["-T", String(Int(length.seconds))], within: length + .seconds(60))
+                + ["-T", String(Int(length.seconds))], within: length + .seconds(60), environment: environment
+        )
         func number(after words: String) -> Double? {
             outcome.output.split(separator: "\n").first { $0.hasPrefix(words) }.flatMap { line in
                 line.dropFirst(words.count).split(separator: " ").first.flatMap { Double($0) }
@@ -53,7 +56,7 @@ public enum PgBench {
     }
 
     private static func attempt(
-        _ endpoint: Endpoint, _ options: [String], within limit: Duration
+        _ endpoint: Endpoint, _ options: [String], within limit: Duration, environment: [String: String] = [:]
     ) throws -> Tool.Outcome {
         // A machine that has lost its power sends no reset.
         let database =
@@ -62,7 +65,7 @@ public enum PgBench {
         let place = ["-h", endpoint.address, "-p", String(endpoint.port), "-U", endpoint.user, database]
         return try Tool.attempt(
             ["\(try Machine().postgresBin)/pgbench"] + options + place,
-            environment: ["PGPASSWORD": endpoint.password], within: limit)
+            environment: environment.merging(["PGPASSWORD": endpoint.password]) { $1 }, within: limit)
     }
 }
 

@@ -22,7 +22,7 @@ struct Bench {
     private enum Part: String, CaseIterable {
         case commits, proxy, addresses, returns, checks, moves, faults, switchover, crash, boot, rejoin, idle
         case warmth, copies, tls, backups, archive, moving, tuning, upgrade, sessions, promotion, repository
-        case large, databases, drill, neighbours
+        case large, databases, drill, neighbours, throughput
 
         /// No release may be slower in these than the one before: `--only-releases`.
         static let besideReleases: [Part] = [.switchover, .crash, .boot, .rejoin, .idle]
@@ -112,6 +112,7 @@ struct Bench {
             case .large where only == nil:
                 printLine("\nThe large database is left to `make bench PART=large`.")
             case .large: try large.measure()
+            case .throughput: try ThroughputBench(runs: runs, wanted: proxy.wanted).measure()
             case .databases: try IdleBench(span: idle, builds: builds).measureManyDatabases()
             case .faults: try runFaults()
             case .idle: try IdleBench(span: idle, builds: builds).measure()

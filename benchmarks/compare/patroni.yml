@@ -48,3 +48,6 @@ postgresql:
   parameters:
     unix_socket_directories: @DIRECTORY@
     password_encryption: scram-sha-256
+    ssl: "@SSL@"
+    ssl_cert_file: @DIRECTORY@/server.pem
+    ssl_key_file: @DIRECTORY@/server.key

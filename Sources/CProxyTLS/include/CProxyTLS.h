@@ -70,6 +70,8 @@ void tls_identity_free(tls_identity *identity);
 
 // Creates the TLS state for a connection to a server. To begin the handshake, call tls_decrypt with no input.
 tls_leg *tls_connect(void);
+// Makes later connections to servers offer the key exchange group of this completed handshake first.
+void tls_remember_group(tls_leg *server);
 // Creates the TLS state for a connection from a client. It accepts TLS 1.3, and also TLS 1.2 if
 // `allows_older` is true.
 tls_leg *tls_accept(tls_identity *identity, bool allows_older);

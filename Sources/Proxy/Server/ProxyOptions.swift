@@ -1,3 +1,5 @@
+internal import Glibc
+
 /// The command-line options of `matriarch-proxy`.
 public struct ProxyOptions: Equatable, Sendable {
     /// The directory that contains the control socket, `proxy.sock`.
@@ -19,8 +21,8 @@ public struct ProxyOptions: Equatable, Sendable {
     public var holdTime = Duration.seconds(20)
     /// The maximum number of clients that may wait for a server at a time.
     public var holdLimit = 1000
-    /// The number of worker threads for the write port.
-    public var threads = 2
+    /// The number of worker threads for the write port. The default leaves half of the cores to Postgres.
+    public var threads = min(max(2, sysconf(Int32(_SC_NPROCESSORS_ONLN)) / 2), 8)
 
     public init(runtimeDirectory: String) { self.runtimeDirectory = runtimeDirectory }
 
@@ -41,7 +43,7 @@ public struct ProxyOptions: Equatable, Sendable {
           --proxy-protocol     on: tells the pooler each client's address (PROXY protocol, version 2)
           --hold-time          seconds that a client may wait for a server, 20 by default (or ms, as in 500ms)
           --hold-limit         how many clients may wait, 1000 by default
-          --threads            number of worker threads: 1 to 16, 2 by default
+          --threads            worker threads for --port: 1 to 16; by default half of the cores, from 2 to 8
 
         """
 

@@ -9,7 +9,9 @@ extension Session {
         guard let leg = ProxyTLSConnection(in: worker.tls.room) else { return handshakeFailed() }
         (serverTLS, stage) = (leg, .handshaking)
         setTimer(.after(ProxyLimits.startup)) { $0.serverLost() }
-        continueHandshake(leg, with: [])
+        // Making the ClientHello takes less time than passing the work to the handshake thread.
+        wantServer(.read)
+        handle(.init(leg.decrypt(Bytes(start: nil, count: 0))), of: leg)
     }
 
     func readServerHandshake() {
@@ -38,6 +40,7 @@ extension Session {
             return serverLost()
         }
         guard leg.isEstablished else { return }
+        leg.rememberGroup()
         if packet.isCancel { return signal() }
         if let kept { return kept.logIn() }
         if worker.tls.knows(leg) { return continueWithClient(behind: leg) }

@@ -57,6 +57,10 @@ final class ProxyTLSConnection: @unchecked Sendable {
     /// the private key.
     func hasShown(_ certificate: ServerCertificate) -> Bool { tls_identity_is_of(certificate.handle, handle) }
 
+    /// Makes later connections to servers offer the key exchange group of this completed handshake first,
+    /// which saves them a round trip.
+    func rememberGroup() { tls_remember_group(handle) }
+
     /// The SCRAM channel binding data (`tls-server-end-point`) of the server's certificate.
     var binding: [UInt8] {
         var binding = [UInt8](repeating: 0, count: Int(TLS_BINDING_BYTES))
