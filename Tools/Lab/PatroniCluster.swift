@@ -100,7 +100,7 @@ public final class PatroniCluster: Rival {
             "/CN=\(machine.name)", "-keyout", "server.key", "-out", "server.pem")
     }
 
-    /// Starts HAProxy on one machine, with the configuration that Patroni's manual gives.
+    /// Starts HAProxy on one machine, where it checks the members' roles once a second.
     ///
     /// - Returns: The endpoint at which HAProxy leads to the primary, and HAProxy's process.
     public func startHAProxy(on member: Int) throws -> (endpoint: Endpoint, process: Processes.Entry) {

@@ -82,6 +82,7 @@ struct Bench {
         commits.runs = runs
         backups.runs = runs
         proxy.runs = runs
+        large.runs = runs
     }
 
     private static let usage =

@@ -1,8 +1,10 @@
 import Lab
 
-/// Failovers and maintenance of a large database that is written to at full speed, beside Patroni.
+/// Failovers and maintenance of a large, busy database, beside Patroni. The load has the same rate for both
+/// products, uses TLS, and passes through a proxy.
 struct LargeBench {
     var megabytes = 10_240
+    var runs = 3
     /// By `Product.key`.
     var products = ["matriarch", "patroni-safest"]
 
@@ -10,6 +12,8 @@ struct LargeBench {
         "shared_buffers": "2GB", "max_connections": "600", "max_wal_size": "4GB",
     ]
     private static let (clients, database) = (500, "busy")
+    /// Both products must be able to sustain this rate. The one that commits more would have more to replay.
+    private static let commitsPerSecond = 350
     private static let diskMegabytes = 60
     private static let timeout = Duration.seconds(900)
     /// All clients write for so long before each fault.
@@ -21,22 +25,27 @@ struct LargeBench {
         }
         printLine(
             "\n\(megabytes) MB of data, tables written at \(Self.diskMegabytes) MB/s, "
-                + "\(Self.clients) clients of pgbench -N at full speed:")
+                + "\(Self.clients) clients of pgbench -N at \(Self.commitsPerSecond) commits a second:")
         let chosen = Product.all.filter { products.contains($0.key) }
         let columns = try chosen.map(measure)
         var table = Table([""] + chosen.map(\.name) + ["ratio"])
         for (index, row) in (columns.first ?? []).enumerated() {
-            let times = columns.map { $0[index].time }
-            let known = times.compactMap { $0 }
-            let ratio = known.count == 2 ? (known[0] / known[1]).rounded(toPlaces: 2) : "-"
-            table.add([row.name] + times.map { $0?.forPeople ?? "-" } + [ratio])
+            // A series has no median if one of its runs did not end.
+            let series = columns.map { $0[index].times }.map {
+                $0.contains(nil) ? nil : Series($0.compactMap(\.self))
+            }
+            let known = series.compactMap(\.self)
+            let ratio = known.count == 2 ? known[0].ratio(to: known[1], places: 2) : "-"
+            table.add([row.name] + series.map { $0?.description ?? "-" } + [ratio])
         }
         printLine(table.text)
     }
 
-    private func measure(_ product: Product) throws -> [(name: String, time: Duration?)] {
+    private typealias Row = (name: String, times: [Duration?])
+
+    private func measure(_ product: Product) throws -> [Row] {
         var settings = PatroniCluster.Settings.safest
-        settings.parameters = Self.parameters
+        (settings.parameters, settings.hasTLS) = (Self.parameters, true)
         // Without it a former primary lacks WAL for good.
         settings.parameters["wal_keep_size"] = "4GB"
         let cluster: any LargeContestant =
@@ -49,30 +58,42 @@ struct LargeBench {
             try Throttle.apply(to: $0, bytesPerSecond: Self.diskMegabytes << 20)
         }
         let lowering = try Throttle.lowerBackends(of: Self.database, in: cluster.dataDirectories)
-        let load = try startLoad(through: cluster.entrances)
+        let load = try startLoad(through: try cluster.proxies())
         defer {
             // pgbench ends only with its sessions.
             for machine in 0..<cluster.machineCount { try? cluster.losePower(machine) }
             load.stop()
             for throttle in throttles + [lowering] { throttle.stop() }
         }
-        var rows: [(name: String, time: Duration?)] = []
+        var rows: [Row] = []
+        func note(_ name: String, _ time: Duration?) {
+            guard let index = rows.firstIndex(where: { $0.name == name }) else {
+                return rows.append((name, [time]))
+            }
+            rows[index].times.append(time)
+        }
         func suffer(_ fault: Compare.Fault, as name: String, by act: ((Int) throws -> Void)? = nil) throws {
             let primary = try arena.demandFullStrength()
             let rate = try warmUp(cluster.endpoints[primary])
             let said = act == nil ? try cluster.forecast(of: fault, primary: primary) : nil
             let run = try arena.suffer(fault, later: .zero, by: act)
             let prediction = said.map { " (predicted: \($0.forPeople))" } ?? ""
-            rows += [("\(name): no writes", run.away), ("\(name): full strength", run.fullStrength)]
+            note("\(name): no writes", run.away)
+            if fault == .switchover, act == nil { note("\(name): writes return", run.writesReturn) }
+            note("\(name): full strength", run.fullStrength)
             printLine(
                 "  \(product.name), \(name) at \(rate) commits/s: "
                     + "no writes for \(run.away?.forPeople ?? "ever")"
-                    + prediction
+                    + prediction + ", ending after \(run.writesReturn?.forPeople ?? "-")"
                     + ", full strength after \(run.fullStrength?.forPeople ?? "never"), \(run.lost) lost")
         }
-        for fault in [Compare.Fault.switchover, .postmaster, .machine] { try suffer(fault, as: fault.title) }
-        try suffer(.switchover, as: "rolling restart") {
-            try cluster.restartAll(primary: $0) { try arena.demandFullStrength() }
+        for _ in 0..<runs {
+            for fault in [Compare.Fault.switchover, .postmaster, .machine] {
+                try suffer(fault, as: fault.title)
+            }
+            try suffer(.switchover, as: "rolling restart") {
+                try cluster.restartAll(primary: $0) { try arena.demandFullStrength() }
+            }
         }
         return rows
     }
@@ -95,9 +116,11 @@ struct LargeBench {
 
     private func startLoad(through entrances: [Endpoint]) throws -> SteadyLoad {
         var writable = entrances.map { $0.to(Self.database) }
-        for index in writable.indices { writable[index].parameters["target_session_attrs"] = "read-write" }
-        return try SteadyLoad(
-            through: writable, ["-N", "-M", "prepared"], clients: Self.clients, runs: .seconds(3600))
+        for index in writable.indices {
+            writable[index].parameters = ["target_session_attrs": "read-write", "sslmode": "require"]
+        }
+        let options = ["-N", "-M", "prepared", "--rate", "\(Self.commitsPerSecond)"]
+        return try SteadyLoad(through: writable, options, clients: Self.clients, runs: .seconds(3600))
     }
 
     /// - Returns: the commits of a second.

@@ -72,11 +72,13 @@ final class Arena {
             }
         let end = Moment.current
         writer.stop()
-        let away = fault == .boot ? (firstWrite()?.at ?? end) - start : writer.longestGap(since: start).length
+        let gap = writer.longestGap(since: start)
+        let away = fault == .boot ? (firstWrite()?.at ?? end) - start : gap.length
         return Results.Run(
             product: product.key, version: version, fault: fault, load: load, away: isBack ? away : nil,
             fullStrength: isWhole ? end - returned : nil,
-            lost: try losses(of: writer, primary: primary, since: start))
+            lost: try losses(of: writer, primary: primary, since: start),
+            writesReturn: isBack ? gap.until - start : nil)
     }
 
     /// Without full strength the member with the newest write is asked: an earlier primary may lag by now.

@@ -3,6 +3,8 @@ import Lab
 /// What `LargeBench` needs of a product beyond the faults of the comparison.
 protocol LargeContestant: Contestant {
     var dataDirectories: [String] { get }
+    /// Returns a proxy on each machine that leads to the primary, and starts these proxies if necessary.
+    func proxies() throws -> [Endpoint]
     /// Restarts the Postgres of each member as its manual has it, with one switchover.
     func restartAll(primary: Int, awaitingStrength: () throws -> Void) throws
     /// The time without writes that the product predicts.
@@ -20,6 +22,8 @@ extension ClusterContestant: LargeContestant {
 
     var dataDirectories: [String] { cluster.nodes.map(\.dataDirectory) }
 
+    func proxies() -> [Endpoint] { entrances }
+
     func restartAll(primary: Int, awaitingStrength: () throws -> Void) throws {
         try cluster.nodes[primary].demand(["restart", "--rolling"], within: .seconds(1800))
     }
@@ -36,6 +40,8 @@ extension ClusterContestant: LargeContestant {
 
 extension PatroniCluster: LargeContestant {
     var dataDirectories: [String] { machines.all.map(\.dataDirectory) }
+
+    func proxies() throws -> [Endpoint] { try members.indices.map { try startHAProxy(on: $0).endpoint } }
 
     func restartAll(primary: Int, awaitingStrength: () throws -> Void) throws {
         for (index, machine) in machines.all.enumerated() where index != primary {

@@ -16,6 +16,8 @@ struct Results: Equatable {
         /// False if the run weakened a setting that protects the product against data loss. The file then
         /// has `lost` in parentheses, and the table has no figure for the product.
         var isLossComparable = true
+        /// The time from the start of the fault until writes returned. It is not stored in the file.
+        var writesReturn: Duration?
     }
 
     /// Of one series, in seconds. A run that did not end counts as infinite.
