@@ -88,7 +88,9 @@ extension Node {
     }
 
     private mutating func stopFinished(_ outcome: PostgresOutcome, after flush: FinalFlush?) {
-        if flush?.isRequired == true, case .impossible = outcome.result { return keepUnsentCommits() }
+        if flush?.isRequired == true, case .impossible = outcome.result {
+            return switchover.finalFlushFailed()
+        }
         switchover.drained(in: outcome.drainTime)
         slots.postgresStopped(leaving: outcome.slots, term: raft.term)
         guard outcome.result == .done else {

@@ -36,6 +36,8 @@ struct Switchover: Sendable {
         /// Whether the shutdown checkpoint is expected to be slow, because the earlier checkpoints stayed
         /// slow or clients have written a lot of WAL since then.
         fileprivate(set) var expectsSlowShutdown = false
+        /// Whether a required `FinalFlush` has failed, so that Postgres was left running.
+        fileprivate(set) var hasUnsentCommits = false
         fileprivate(set) var phase = Phase.checkpointing
         /// The latest time until which open sessions may continue. Nil while new clients are still accepted,
         /// or if `drain_timeout` is zero.
@@ -120,6 +122,7 @@ struct Switchover: Sendable {
         run?.drainMilliseconds = max(0, (time - closedAt).milliseconds)
     }
 
+    mutating func finalFlushFailed() { run?.hasUnsentCommits = true }
     mutating func postgresStopped() { advance(to: .stopped) }
     mutating func abandon(at now: Instant) { (run, abandonedAt) = (nil, now) }
 

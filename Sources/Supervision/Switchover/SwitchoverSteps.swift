@@ -28,7 +28,7 @@ extension Rule {
         why: "The chosen standby can't take over, so the switchover is abandoned. The primary has "
             + "not been stopped.",
         applies: { node in
-            guard let run = node.switchover.run, !run.isClosed else { return false }
+            guard let run = node.switchover.run, !run.isClosed || run.hasUnsentCommits else { return false }
             return node.reasonToAbandonSwitchover(with: run) != nil
         },
         action: { node in
@@ -263,6 +263,10 @@ extension Node {
     fileprivate func reasonToAbandonSwitchover(with run: Switchover.ActiveSwitchover) -> String? {
         // No target can catch up with a dead primary, and the failover waits until the switchover has ended.
         if !fence.isPostgresAlive { return "Postgres on \(me) has exited" }
+        if run.hasUnsentCommits {
+            return "\(run.target) has not confirmed the last commits, which would be lost. \(me) stays the "
+                + "primary; repair its log first"
+        }
         let timeout = max(Timings.switchoverTimeout, raft.timings.bootWait * 2)
         if run.phase == .preparing, now - run.progressedAt > timeout {
             return refusal(of: run.target, unlessVoter: false, in: document?.wantedRegion)
@@ -290,14 +294,6 @@ extension Node {
         record(.switchoverAbandoned, .warning, "the switchover was abandoned: \(reason)")
         switchover.abandon(at: now)
         if let job = jobs.cancelSwitchoverCheckpoint() { emit(.cancelOrder(job.id)) }
-    }
-
-    /// Abandons the switchover, because its target lacks acknowledged commits and Postgres was left running.
-    mutating func keepUnsentCommits() {
-        guard let target = switchover.run?.target else { return }
-        abandonSwitchover(
-            because: "\(target) has not confirmed the last commits, which would be lost. \(me) stays the "
-                + "primary; repair its log first")
     }
 
     /// Notes the progress of a switchover or restart, before the rules are evaluated.
