@@ -123,8 +123,12 @@ import Testing
         primary.dropLargePackets(true)
         cluster.run(for: .milliseconds(500))
         cluster.switchover(to: others[0].id, at: primary.id)
+        let closed = cluster.run(within: .seconds(10)) { _ in primary.agent.node?.switchover.isClosed == true
+        }
+        #expect(closed != nil, "the switchover never reached its final flush")
         cluster.run(for: .seconds(30))
         #expect(primary.postgres.isWritable)
+        #expect(primary.agent.node?.switchover.abandonedAt != nil)
         primary.resources.isLogBlocked = false
         primary.dropLargePackets(false)
         expectRecovery(cluster)
