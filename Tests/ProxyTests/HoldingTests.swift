@@ -274,7 +274,8 @@ struct HoldingTests {
     }
 
     @Test func ofTooManyWhoDoNotFinishTheirFirstPacketTheOldestGoes() throws {
-        let proxy = try RunningProxy()
+        // Each worker has its own limit.
+        let proxy = try RunningProxy(workers: 1)
         let clients = try (0...ProxyLimits.unfinished).map { _ in
             let client = try proxy.connectToRead()
             try client.send([0])

@@ -93,6 +93,28 @@ struct ReadingTests {
         withExtendedLifetime((old, new)) {}
     }
 
+    /// New connections go to the workers in turn, so each worker gets one of the cancel requests.
+    @Test(arguments: [2, 8])
+    func aCancelReachesTheFormerServerOfAnotherWorkersSession(workers: Int) throws {
+        let proxy = try RunningProxy(workers: workers)
+        let (primary, former, current) = (try Backend(), try Backend(), try Backend())
+        try proxy.route(primary)
+        try point(proxy, at: former)
+        let old = try session(proxy, former)
+        try point(proxy, at: current)
+        for _ in 0..<workers {
+            let asking = try proxy.connectToRead()
+            try asking.send(Packet.cancel)
+            for backend in [former, current] {
+                let signal = try backend.accept()
+                #expect(try signal.receive(16) == Packet.cancel)
+                signal.close()
+            }
+            #expect(try asking.receiveToEnd() == [])
+        }
+        withExtendedLifetime(old) {}
+    }
+
     @Test func aCancelForASessionOfAnotherNodeGoesToAllStandbys() throws {
         let proxy = try RunningProxy()
         let (primary, near, far) = (try Backend(), try Backend(), try Backend())

@@ -19,7 +19,8 @@ final class RunningProxy {
 
     init(
         holdSeconds: Double = 20, holdLimit: Int = 1000, host: String = "127.0.0.1", port wanted: UInt16 = 0,
-        pooler: UInt16? = nil, introducesClients: Bool = false, hasReadPort: Bool = true
+        pooler: UInt16? = nil, introducesClients: Bool = false, hasReadPort: Bool = true,
+        workers: Int? = nil
     ) throws {
         directory = try TemporaryDirectory("proxy")
         loop = try EventLoop()
@@ -29,6 +30,7 @@ final class RunningProxy {
         if !hasReadPort { options.ports[.reads] = nil }
         options.holdTime = .seconds(holdSeconds)
         options.holdLimit = holdLimit
+        if let workers { options.threads = workers }
         options.socketDirectory = directory.path
         options.poolerPort = pooler
         options.introducesClients = introducesClients

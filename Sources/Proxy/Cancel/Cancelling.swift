@@ -6,11 +6,24 @@ extension Session {
         wantClient([])
         received = CancelRequest.packet(received, passedOn: false)
         translate(request) { session, request in
-            let worker = session.worker
             session.unread = nil
             // A request that another proxy forwarded is always meant for the primary.
-            session.cancelling =
-                request.isPassedOn ? worker.primaryRoute.map { [$0.target] } ?? [] : worker.cancellable
+            guard request.isPassedOn || session.worker.purpose == .writes else {
+                return session.cancelRead(request)
+            }
+            session.cancelling = session.worker.primaryRoute.map { [$0.target] } ?? []
+            session.cancelNext(request)
+        }
+    }
+
+    /// Handles a cancel request on the read port. The session to be cancelled may belong to another worker,
+    /// and may use a server that the directive no longer names.
+    private func cancelRead(_ request: CancelRequest) {
+        stage = .cancelling
+        setTimer(nil)
+        worker.findServersOfSessions { [id, worker] servers in
+            guard let session = worker.sessions[id] else { return }
+            session.cancelling = worker.serversForReadCancel(servers)
             session.cancelNext(request)
         }
     }
@@ -96,5 +109,30 @@ extension Session {
             if case .cancel(let request) = packet { cancelNext(request) }
         case nil: signalLost()
         }
+    }
+}
+
+extension RelayWorker {
+    /// Collects the servers of the sessions of all workers of this worker's port.
+    ///
+    /// - Parameter done: called on this worker's thread, and never before this method returns.
+    fileprivate func findServersOfSessions(_ done: @escaping @Sendable ([ProxyTarget]) -> Void) {
+        cancelHandler.loop.post { [self] in
+            let workers: [RelayWorker] = cancelHandler.workers.filter { $0.entrance == entrance }
+            WorkerAnswerCollector<Set<ProxyTarget>>.run(workers.count, on: loop) { index, answer in
+                let worker: RelayWorker = workers[index]
+                worker.loop.post { answer(Set(worker.sessions.values.lazy.compactMap(\.target))) }
+            } _: { servers in
+                done(servers.flatMap { $0 })
+            }
+        }
+    }
+
+    /// Returns the servers that a cancel request on the read port may be for, in the order in which they get
+    /// it: the standbys among `serversOfSessions`, then the other standbys, and the primary last.
+    fileprivate func serversForReadCancel(_ serversOfSessions: [ProxyTarget]) -> [ProxyTarget] {
+        let here: Set<ProxyTarget> = Set(serversOfSessions.compactMap(current))
+        let elsewhere: [ProxyTarget] = directive.targets.compactMap(current).filter { !here.contains($0) }
+        return (Array(here) + elsewhere).sorted { $0.epoch < $1.epoch }
     }
 }

@@ -21,7 +21,7 @@ public struct ProxyOptions: Equatable, Sendable {
     public var holdTime = Duration.seconds(20)
     /// The maximum number of clients that may wait for a server at a time.
     public var holdLimit = 1000
-    /// The number of worker threads for the write port. The default leaves half of the cores to Postgres.
+    /// The number of worker threads for each TCP port. The default leaves half of the cores to Postgres.
     public var threads = min(max(2, sysconf(Int32(_SC_NPROCESSORS_ONLN)) / 2), 8)
 
     public init(runtimeDirectory: String) { self.runtimeDirectory = runtimeDirectory }
@@ -43,7 +43,7 @@ public struct ProxyOptions: Equatable, Sendable {
           --proxy-protocol     on: tells the pooler each client's address (PROXY protocol, version 2)
           --hold-time          seconds that a client may wait for a server, 20 by default (or ms, as in 500ms)
           --hold-limit         how many clients may wait, 1000 by default
-          --threads            worker threads for --port: 1 to 16; by default half of the cores, from 2 to 8
+          --threads            worker threads for each port: 1 to 16; by default half of the cores, 2 to 8
 
         """
 

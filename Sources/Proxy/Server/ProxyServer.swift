@@ -109,7 +109,8 @@ public final class ProxyServer {
         options.ports[.writes] = port(for: .writes)
         if entrance == .socket { options.poolerPort = nil }
         let purpose = entrance.purpose
-        for number in 1...(entrance == .port(.writes) ? options.threads : 1) {
+        let isOpenPort: Bool = entrance != .socket && options.ports[purpose] != nil
+        for number in 1...(isOpenPort ? options.threads : 1) {
             let worker = try RelayWorker(
                 at: entrance, options: options, counters: counters, cancelHandler: cancelHandler)
             let name = entrance == .socket ? "socket" : "\(purpose) \(number)"

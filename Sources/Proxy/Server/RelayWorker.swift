@@ -321,18 +321,6 @@ final class RelayWorker: @unchecked Sendable {
 
     var peerProxies: [SocketAddress]? { primaryRoute?.peerProxies }
 
-    /// The servers that a cancel request may be for. On the write port that is the primary. On the read port
-    /// the servers of this worker's sessions come first, then other standbys, and the primary last.
-    var cancellable: [ProxyTarget] {
-        switch purpose {
-        case .writes: return primaryRoute.map { [$0.target] } ?? []
-        case .reads:
-            let here = Set(sessions.values.compactMap(\.target).compactMap(current))
-            let elsewhere = directive.targets.compactMap(current).filter { !here.contains($0) }
-            return (Array(here) + elsewhere).sorted { $0.epoch < $1.epoch }
-        }
-    }
-
     /// Returns `target` with its current role, because a standby may have become the primary since it was
     /// chosen.
     ///
