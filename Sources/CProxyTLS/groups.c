@@ -13,6 +13,10 @@
 
 #define MOST_GROUPS 64
 #define LIST_BYTES 2048
+// A server that accepts several groups would keep choosing the remembered one, even after a group that
+// OpenSSL prefers was added to its settings. So one in this many handshakes offers the groups in the default
+// order.
+#define HANDSHAKES_PER_DEFAULT_ORDER 256
 // The offset of the session ID in the record of a ClientHello. The record header, the message header, the
 // version and the random value come before it (RFC 8446, section 4.1.2).
 #define SESSION_ID_OFFSET (5 + 4 + 2 + 32)
@@ -66,7 +70,9 @@ static bool list_groups(tls_leg *leg, const char *first, char *list) {
 
 tls_leg *tls_connect(void) {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
+    static atomic_uint handshakes;
     tls_leg *leg = tls_connect_with_defaults();
+    if (atomic_fetch_add(&handshakes, 1) % HANDSHAKES_PER_DEFAULT_ORDER == 0) return leg;
     int group = atomic_load(&last_group);
     const char *first = leg && group ? openssl.SSL_group_to_name(leg, group) : NULL;
     if (first == NULL) return leg;

@@ -133,6 +133,20 @@ struct TerminationTests {
         }
     }
 
+    /// The server's group is not OpenSSL's first, so a handshake in the default order needs two ClientHellos.
+    @Test func theProxyOffersTheDefaultOrderOfGroupsFromTimeToTime() throws {
+        try route(epoch: 1)
+        try #require(try outcome(of: psql("")) == "t\n")
+        var singleHellos = 0
+        // The proxies of other tests in this process may take the turn that has the default order.
+        let needsTwo = try (0..<4096).contains { _ in
+            if try countClientHellos() == 2 { return singleHellos > 0 }
+            singleHellos += 1
+            return false
+        }
+        #expect(needsTwo)
+    }
+
     @Test(arguments: [false, true])
     func aLoginThatWasGreetedInADrainReachesTheNextPrimary(withNewKey: Bool) throws {
         let ways = ["channel_binding=require", "channel_binding=disable", "password=wrong", "user=postgres"]
