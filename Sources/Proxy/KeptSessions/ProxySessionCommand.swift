@@ -16,6 +16,7 @@ public enum SessionObstacle: String, Error, CaseIterable, Sendable {
     case unreadable
     case passwordChanged = "password_changed"
     case loginRefused = "login_refused"
+    case tlsFailed = "tls_failed"
     case setting
     case statement
     case notifications
@@ -44,6 +45,7 @@ public enum SessionObstacle: String, Error, CaseIterable, Sendable {
         case .unreadable: "the proxy can't read the session's state"
         case .passwordChanged: "its role's password was changed"
         case .loginRefused: "the new primary refuses its login"
+        case .tlsFailed: "the proxy's TLS 1.3 handshake with the new primary failed"
         case .setting: "the proxy can't give it the same parameter settings on the new primary"
         case .statement: "one of its prepared statements can't be restored unchanged"
         case .notifications: "it may have missed a notification"

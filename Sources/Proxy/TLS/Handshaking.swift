@@ -63,7 +63,7 @@ extension Session {
 
     private func handshakeFailed() {
         if packet.isCancel { return serverLost() }
-        if let kept { return kept.giveUp(.loginRefused) }
+        if let kept { return kept.giveUp(.tlsFailed) }
         worker.tls.noteForeignCertificate(at: target)
         if greeting == nil { passTLSThrough() } else { refuse(.certificateChanged) }
     }

@@ -49,6 +49,18 @@ extension RealPostgres {
             }
         }
 
+        @Test("A session that can't move to a primary without TLS 1.3 is told the reason")
+        func primaryWithoutTLS13() throws {
+            try SessionStage.run { stage in
+                let home = stage.cluster.nodes[0]
+                let session = try stage.open(home)
+                try home.order("config", "set", "ssl_max_protocol_version=TLSv1.2")
+                try stage.switchOver()
+                let outcome = try session.outcome(of: "select 1")
+                #expect(outcome.contains("TLS 1.3 handshake with the new primary failed"), "\(outcome)")
+            }
+        }
+
         @Test("A client's certificate reaches Postgres, and a session outlives a rotation of the keys")
         func certificates() throws {
             try SessionStage.run { stage in
