@@ -36,7 +36,9 @@ public struct ProxyTLSKeysFile: Sendable {
     }
 
     /// Writes the proxy's file if its contents have changed. This call blocks on file I/O.
-    public func write() throws {
+    ///
+    /// - Returns: `replaced`, updated with the key that the operator's file contains now.
+    public func write(keeping replaced: ReplacedServerKeys) throws -> ReplacedServerKeys {
         var text = passedNetworks.map { "pass \($0)\n" }.joined()
         let keys = securities.flatMap {
             [$0.keys.current] + $0.keys.former.prefix($0.keys.isFormerValid ? 1 : 0)
@@ -45,9 +47,13 @@ public struct ProxyTLSKeysFile: Sendable {
         // An unreadable key is skipped, and the proxy then passes TLS through instead of terminating it. If
         // Postgres itself needs the unreadable file, `matriarch doctor` reports the problem.
         let own = OperatorTLSSettings(instance, shared: shared)
-        if own.namesCertificate { text += (try? own.key()) ?? "" }
+        let ownKey: String = own.namesCertificate ? (try? own.key()) ?? "" : ""
+        text += ownKey
         text += instance.replicationTLS.flatMap { try? OperatorTLSSettings.text(of: $0.memberFile) } ?? ""
+        var replaced: ReplacedServerKeys = replaced
+        text += replaced.update(keyFile: ownKey, at: BootClock.now())
         try Files.replaceIfDifferent(Self.path(instance), ownCertificate(own) + text)
+        return replaced
     }
 
     /// Returns this node's server certificate in PEM form, or an empty string if there is none. The proxy

@@ -26,6 +26,7 @@ final class ProxyKeyWriter {
     /// The inputs of the most recent write; nil if the file must be written even though the inputs are
     /// unchanged.
     private var written: KeyFileInputs?
+    private var replacedKeys: ReplacedServerKeys = ReplacedServerKeys()
     private var isWriting = false
     private var waiting: [() -> Void] = []
     private var failure: String?
@@ -67,14 +68,17 @@ final class ProxyKeyWriter {
         let keys = ProxyTLSKeysFile(
             instance, document: document, accepted: accepted,
             replaced: replaced.filter { !$0.until.isPast }.map(\.security), member: node.me.name)
-        BackgroundJob("session-keys", on: loop).run {
-            try isOn ? keys.write() : ProxyTLSKeysFile.remove(of: instance)
+        BackgroundJob("session-keys", on: loop).run { [replacedKeys] () -> ReplacedServerKeys in
+            if isOn { return try keys.write(keeping: replacedKeys) }
+            try ProxyTLSKeysFile.remove(of: instance)
+            return ReplacedServerKeys()
         } then: { [weak self] result in
             let text = result.map { _ in String?.none }.get {
                 "the proxy may be unable to terminate TLS or to keep TLS sessions, because its file of "
                     + "private keys (session-keys) can't be updated: \($0)"
             }
             guard let self else { return }
+            if case .success(let updated) = result { replacedKeys = updated }
             if let text, text != failure { tell(.certificate, .warning, text) }
             (failure, isWriting) = (text, false)
             for done in served { done() }

@@ -49,6 +49,26 @@ extension RealPostgres {
             }
         }
 
+        @Test("Logins are terminated while a replaced key waits for Postgres' reload")
+        func keyReplacedWithoutReload() throws {
+            try Self.withClient { cluster, primary, client in
+                let file = try Self.issue("server", in: cluster)
+                try primary.order("config", "set", "ssl_cert_file=\(file)", "ssl_key_file=\(file)")
+                let keysFile = cluster.others(than: primary)[0].runtimeDirectory + "/session-keys"
+                func awaitKeyInProxy() throws {
+                    let line = try Files.readText(file).split(separator: "\n")[2]
+                    try cluster.until("the proxy has the key", within: Arena.timeout) {
+                        try Files.readText(keysFile).contains(line)
+                    }
+                }
+                try awaitKeyInProxy()
+                _ = try primary.value("select pg_reload_conf(), pg_sleep(1)")
+                _ = try Self.issue("server", in: cluster)
+                try awaitKeyInProxy()
+                #expect(try Session(client, within: Arena.timeout).value(Self.subject) == nil)
+            }
+        }
+
         @Test("No login fails while a rule that asks for a certificate comes and goes")
         func certificateRule() throws {
             try Self.withClient { cluster, primary, client in

@@ -21,7 +21,7 @@ import Testing
         "PgBouncerControl.swift": [], "Locales.swift": [], "HostDiagnostics.swift": [],
         "AgentRoleComment.swift": [],
         "RepositoryArguments.swift": [], "YAMLReader.swift": [], "CertificateAuthority.swift": [],
-        "ProxyTLSKeysFile.swift": [], "TLSPolicy.swift": [],
+        "ProxyTLSKeysFile.swift": [], "ReplacedServerKeys.swift": [], "TLSPolicy.swift": [],
     ]
     /// These phrases are the C library's, or are put together when they are printed.
     private static let otherPhrases: Set = [
