@@ -25,14 +25,20 @@ struct IdleBench {
         printLine("\nWhat one node costs, idle for \(span.forPeople) (lease 5s):")
         let plain = try PlainPostgresPair(.replicated, servers: 3)
         defer { withExtendedLifetime(plain) {} }
-        let (ours, floor) = try costs(.started(try Programs.find()), beside: plain.first.process)
+        // All builds run at the same time, because the speed of a shared machine changes from minute to
+        // minute.
+        let allPrograms: [Programs] = [try Programs.find()] + builds.released.map { $0.1 }
+        let clusters: [Cluster] = try allPrograms.map { try Cluster.started($0) }
+        defer { withExtendedLifetime(clusters) {} }
+        let (byCluster, floor) = try costs(of: clusters, beside: plain.first.process)
+        let ours: [Cost] = byCluster[0]
         var table = Table(["", "", "PSS", "CPU of a core", "CPU of its Postgres"])
         for (role, cost) in zip(Self.roles, ours) {
             for program in cost.programs { table.add([role, program.program] + cells(program) + [""]) }
             table.add([role, "together"] + cells(Footprint.sum(cost.programs)) + [percent(cost.postgres)])
         }
-        for (name, programs) in builds.released {
-            for (index, cost) in try costs(.started(programs), beside: nil).roles.enumerated() {
+        for ((name, _), theirs) in zip(builds.released, byCluster.dropFirst()) {
+            for (index, cost) in theirs.enumerated() {
                 let (role, ratios) = (
                     Self.roles[index], zip(ours[index].figures, cost.figures).map { $0 / $1 }
                 )
@@ -49,7 +55,7 @@ struct IdleBench {
         let cluster = try Cluster.started(try Programs.find())
         let primary = try cluster.primary()
         func figures() throws -> [Double] {
-            let costs = try costs(cluster, beside: nil).roles
+            let costs = try costs(of: [cluster], beside: nil).byCluster[0]
             let began = Moment.current
             try primary.demand(["status"], within: .seconds(60))
             return [(Moment.current - began).seconds]
@@ -78,12 +84,14 @@ struct IdleBench {
         printLine("\nAn idle cluster, for \(span.forPeople):\n" + table.text)
     }
 
-    /// - Returns: the costs in the order of `roles`, and the share of a core that `plain` took meanwhile.
-    private func costs(_ cluster: Cluster, beside plain: Processes.Entry?) throws -> (
-        roles: [Cost], plain: Double?
+    /// - Returns: each cluster's costs in the order of `roles`, and the share of a core that `plain` took.
+    private func costs(of clusters: [Cluster], beside plain: Processes.Entry?) throws -> (
+        byCluster: [[Cost]], plain: Double?
     ) {
-        let primary = try cluster.primary()
-        let nodes = [primary, cluster.others(than: primary)[0]]
+        let nodes: [ClusterNode] = try clusters.flatMap { cluster -> [ClusterNode] in
+            let primary: ClusterNode = try cluster.primary()
+            return [primary, cluster.others(than: primary)[0]]
+        }
         pause(Self.settling)
         let parts = [ClusterNode.Part.agent, .guardian, .relay]
         let all = try nodes.flatMap { node in try parts.map { try node.process($0) } }
@@ -96,7 +104,10 @@ struct IdleBench {
                 programs: Array(measured[(index * parts.count)...].prefix(parts.count)),
                 postgres: postgres[index])
         }
-        return (costs, postgres.dropFirst(nodes.count).first)
+        let byCluster: [[Cost]] = clusters.indices.map { index in
+            Array(costs[(index * Self.roles.count)...].prefix(Self.roles.count))
+        }
+        return (byCluster, postgres.dropFirst(nodes.count).first)
     }
 
     private func cells(_ cost: Footprint) -> [String] {
