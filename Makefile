@@ -105,6 +105,7 @@ bench: build postgres ## all benchmarks; PART=releases: downtime, rejoin and idl
 compare: build       ## the same faults for Matriarch and its peers, as root; 90 minutes, or a part: ONLY=repmgr FAULT=boot LOAD=idle
 	@scripts/dependencies compare
 	@scripts/fetch/patroni
+	@scripts/fetch/pg-auto-failover
 	@# tini reaps orphans at once, as systemd does. Patroni takes a dead postmaster for alive until then.
 	tini -s -- $(BIN)/matriarch-lab compare $(if $(ONLY),--only $(ONLY)) $(if $(FAULT),--fault $(FAULT)) $(if $(LOAD),--load $(LOAD))
 

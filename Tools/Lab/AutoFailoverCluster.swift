@@ -7,6 +7,13 @@ public final class AutoFailoverCluster: Rival {
     private var monitor: BareMachine { machines.all[machines.all.count - 1] }
     private var monitorSession: Session?
 
+    /// Where `scripts/fetch/pg-auto-failover` unpacks Debian's packages.
+    private static let place: String = "/var/cache/matriarch-test/pg_auto_failover"
+    public static let program: String = place + "/usr/bin/pg_autoctl"
+    /// The monitor needs the Postgres that its extension was built for. The members need no extension, so
+    /// they run the same Postgres as the members of the other products.
+    private static let monitorPostgresBin: String = place + "/usr/lib/postgresql/17/bin"
+
     /// A primary that is cut off stops after this many seconds, which the monitor's `primary_demote_timeout`
     /// must exceed.
     private static let partitionTimeout = "4"
@@ -43,17 +50,18 @@ public final class AutoFailoverCluster: Rival {
             machine.export(name, machine.directory)
         }
         machine.export("PGDATA", machine.dataDirectory)
+        let postgresBin: String = machine === monitor ? Self.monitorPostgresBin : machine.postgresBin
         try machine.run(
-            ["/usr/bin/pg_autoctl", "create"] + words
-                + ["--pgctl", machine.postgresBin + "/pg_ctl", "--pgport", "5432"]
+            [Self.program, "create"] + words
+                + ["--pgctl", postgresBin + "/pg_ctl", "--pgport", "5432"]
                 + ["--hostname", machine.address, "--auth", "trust", "--no-ssl"])
         if machine !== monitor {
             try machine.run(
-                "/usr/bin/pg_autoctl", "config", "set", "timeout.network_partition_timeout",
+                Self.program, "config", "set", "timeout.network_partition_timeout",
                 Self.partitionTimeout)
         }
         // The unit that `pg_autoctl show systemd` prints has Restart=always.
-        let unit = "while :; do /usr/bin/pg_autoctl run; echo exited with $?; sleep 0.1; done"
+        let unit = "while :; do \(Self.program) run; echo exited with $?; sleep 0.1; done"
         try machine.serve("/bin/sh", "-c", unit, hasOwnIPC: true)
     }
 
@@ -80,6 +88,6 @@ public final class AutoFailoverCluster: Rival {
     }
 
     public func switchOver(from member: Int) throws {
-        try monitor.run("/usr/bin/pg_autoctl", "perform", "switchover")
+        try monitor.run(Self.program, "perform", "switchover")
     }
 }

@@ -57,8 +57,9 @@ final class Arena {
         }
         let isBack = happens { firstWrite() != nil }
         var returned = start
-        if isReplaced {
-            pause(Arena.prelude)
+        if isReplaced { pause(Arena.prelude) }
+        // If a product does not rejoin a former primary, that machine would return as a second primary.
+        if isReplaced, product.rejoins {
             returned = .current
             if fault == .machine { try cluster.returnPower(old) } else { try cluster.heal(old) }
         }
@@ -73,15 +74,16 @@ final class Arena {
         let end = Moment.current
         writer.stop()
         let gap = writer.longestGap(since: start)
+        let successor: Int? = cluster.endpoints.firstIndex { staysDown && $0.node == firstWrite()?.endpoint }
         let away = fault == .boot ? (firstWrite()?.at ?? end) - start : gap.length
         return Results.Run(
             product: product.key, version: version, fault: fault, load: load, away: isBack ? away : nil,
             fullStrength: isWhole ? end - returned : nil,
-            lost: try losses(of: writer, primary: primary, since: start),
+            lost: try losses(of: writer, primary: primary ?? successor, since: start),
             writesReturn: isBack ? gap.until - start : nil)
     }
 
-    /// Without full strength the member with the newest write is asked: an earlier primary may lag by now.
+    /// If the primary is unknown, the member with the newest write is asked. An earlier one may lag by now.
     private func losses(of writer: Writer, primary: Int?, since start: Moment) throws -> Int {
         let newest = writer.acknowledged.max { $0.at < $1.at }
         guard let asked = primary ?? cluster.endpoints.firstIndex(where: { $0.node == newest?.endpoint })

@@ -33,7 +33,7 @@ struct Product {
                 start: { try startPatroni(.quick) }),
             Product(
                 key: "pg_auto_failover", name: "pg_auto_failover",
-                versionCommand: { ["pg_autoctl", "version"] },
+                versionCommand: { [AutoFailoverCluster.program, "version"] },
                 start: { try AutoFailoverCluster(on: BareMachines(4)) }),
             Product(
                 key: "repmgr", name: "repmgr", rejoins: false,

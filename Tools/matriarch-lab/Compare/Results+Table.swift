@@ -43,7 +43,6 @@ extension Results {
 
     private func lostWrites(of product: Product) -> String {
         let own = runs.filter { $0.product == product.key }
-        guard own.allSatisfy(\.isLossComparable) else { return "no figure" }
         let lost = own.reduce(0) { $0 + $1.lost }
         return "\(lost) in \(own.count) runs"
     }

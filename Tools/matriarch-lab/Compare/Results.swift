@@ -13,9 +13,6 @@ struct Results: Equatable {
         var fullStrength: Duration?
         /// Writes that were acknowledged and are gone.
         var lost: Int
-        /// False if the run weakened a setting that protects the product against data loss. The file then
-        /// has `lost` in parentheses, and the table has no figure for the product.
-        var isLossComparable = true
         /// The time from the start of the fault until writes returned. It is not stored in the file.
         var writesReturn: Duration?
     }
@@ -39,14 +36,14 @@ struct Results: Equatable {
             let cells = line.split(separator: "\t").map(String.init)
             guard cells.count == 7, let fault = Compare.Fault(rawValue: cells[2]),
                 let load = BenchmarkLoad(rawValue: cells[3]),
-                let lost = Int(cells[6].filter({ $0 != "(" && $0 != ")" })),
+                let lost = Int(cells[6]),
                 cells[4...5].allSatisfy({ $0 == "-" || Int($0) != nil })
             else { throw LabError("\(Results.path), line \(index + 1): expected \(Results.head)") }
             let times = cells[4...5].map { Int($0).map { Duration.milliseconds($0) } }
             runs.append(
                 Run(
                     product: cells[0], version: cells[1], fault: fault, load: load, away: times[0],
-                    fullStrength: times[1], lost: lost, isLossComparable: !cells[6].hasPrefix("(")))
+                    fullStrength: times[1], lost: lost))
         }
     }
 
@@ -55,9 +52,8 @@ struct Results: Equatable {
             let times = [run.away, run.fullStrength].map {
                 $0.map { ($0.seconds * 1000).rounded(toPlaces: 0) }
             }
-            let lost: String = run.isLossComparable ? "\(run.lost)" : "(\(run.lost))"
             return [run.product, run.version, run.fault.rawValue, run.load.rawValue] + times.map { $0 ?? "-" }
-                + [lost]
+                + ["\(run.lost)"]
         }
         return ([Results.head] + lines.map { $0.joined(separator: "\t") }).joined(separator: "\n") + "\n"
     }
