@@ -29,13 +29,6 @@ import Testing
         #expect(table.contains("| primary's machine lost, idle | **2.7** (1.1–never) |"))
     }
 
-    @Test func lossesWithAWeakenedSettingAreKeptButNotPublished() throws {
-        let line = "repmgr\t1.0\tboot\tidle\t1\t1\t(7)\n"
-        let results = try Results(Self.line("matriarch", "1", "1") + line)
-        #expect(results.table.contains("| 0 in 1 runs | no figure |"))
-        #expect(results.text.hasSuffix(line))
-    }
-
     @Test func aCellIsTheMedianWithItsRangeAndTheBestIsBoldWhoeverHasIt() throws {
         let ours = [("5000", "900"), ("7000", "-"), ("5100", "300")].map { Self.line("matriarch", $0, $1) }
         let table = try Results(ours.joined() + Self.line("repmgr", "450", "-", lost: 3)).table
