@@ -62,7 +62,6 @@ extension RealPostgres {
                     }
                 }
                 try awaitKeyInProxy()
-                _ = try primary.value("select pg_reload_conf(), pg_sleep(1)")
                 _ = try Self.issue("server", in: cluster)
                 try awaitKeyInProxy()
                 #expect(try Session(client, within: Arena.timeout).value(Self.subject) == nil)
