@@ -42,9 +42,7 @@ final class BackupScheduler {
         var waiting: [BackupRequest] = []
         var attempt: BackupAttempt?
         var catalog: BackupCatalog?
-        /// When to read the catalog next, in seconds of the boot clock; nil while it is being read.
-        var readAt: Int64? = 0
-        var failedReadings = 0
+        var reads = CatalogReadSchedule()
         /// Whether all WAL of earlier timelines had been archived when the catalog was last read.
         var wasPastFork = false
         var backupFailure: (kind: BackupCatalog.Kind, text: String)?
@@ -60,7 +58,6 @@ final class BackupScheduler {
         var noteAt: Int64 = 0
     }
 
-    private static let readingInterval: Int64 = 180
     private static let lookInterval: Int64 = 30
     private static let mostTickets = 64
 
@@ -131,10 +128,9 @@ final class BackupScheduler {
         follow()
     }
 
-    /// Rereads the catalog, because a member has found that it differs from the recorded summary.
+    /// Rereads the catalog, because the repository may differ from the recorded summary.
     func readAgain() {
-        guard primaryState?.readAt != nil else { return }
-        primaryState?.readAt = 0
+        primaryState?.reads.request()
         wake(in: 0)
     }
 
@@ -179,8 +175,8 @@ final class BackupScheduler {
         guard let document = node.document, primaryState != nil else { return }
         let archive = node.status().archive
         let isPastFork = isPastFork(archive, document)
-        if reading == nil, let at = primaryState?.readAt,
-            at <= Self.seconds || (isPastFork && primaryState?.wasPastFork == false)
+        if reading == nil, let primaryState,
+            primaryState.reads.isDue(at: Self.seconds) || (isPastFork && !primaryState.wasPastFork)
         {
             read(document, archive, isPastFork: isPastFork)
         }
@@ -331,9 +327,9 @@ final class BackupScheduler {
         guard let policy = primaryState?.policy else { return }
         let archived = archive?.upTo ?? WALPosition(timeline: document.primary?.timeline ?? 1, lsn: .zero)
         let cluster = BackupCatalog.ClusterHistoryContext(document, archived: archived)
-        let (instance, began) = (node.configuration.postgresInstance, Self.seconds)
+        let instance = node.configuration.postgresInstance
         let scratch = "pgbackrest-catalog-\(rank.rawValue)"
-        primaryState?.readAt = nil
+        primaryState?.reads.began(at: Self.seconds)
         primaryState?.wasPastFork = isPastFork
         let job = BackgroundJob("backup-catalog", on: loop)
         reading = job
@@ -351,28 +347,20 @@ final class BackupScheduler {
             return filling?.fill(catalog) { job.isWanted } == true ? try read() : catalog
         } then: { [weak self] result in
             self?.reading = nil
-            if job.isWanted { self?.handle(result, after: Self.seconds - began) }
+            if job.isWanted { self?.handle(result) }
             self?.wake(in: 0)
         }
     }
 
-    private func handle(_ result: Result<BackupCatalog, any Error>, after took: Int64) {
+    private func handle(_ result: Result<BackupCatalog, any Error>) {
         guard var primaryState else { return }
         switch result {
         case .success(let catalog):
-            (primaryState.catalog, primaryState.readingFailure, primaryState.failedReadings) = (
-                catalog, nil, 0
-            )
-            // If the repository has no archive for this Postgres version yet, the catalog is reread soon,
-            // because the primary is about to register the new version with pgBackRest.
-            primaryState.readAt =
-                Self.seconds + max(catalog.archive == nil ? 2 : Self.readingInterval, 20 * took)
+            (primaryState.catalog, primaryState.readingFailure) = (catalog, nil)
+            primaryState.reads.succeeded(at: Self.seconds, hasArchive: catalog.archive != nil)
         case .failure(let error):
             (primaryState.catalog, primaryState.readingFailure) = (nil, "\(error)")
-            primaryState.readAt =
-                Self.seconds
-                + min(BackupPlanner.pause(after: primaryState.failedReadings), Self.readingInterval)
-            primaryState.failedReadings += 1
+            primaryState.reads.failed(at: Self.seconds)
             // The waiting switchovers need no callback, because each has its own timeout.
             primaryState.awaitingLook = []
         }
@@ -397,7 +385,7 @@ final class BackupScheduler {
             primaryState.attempt = BackupAttempt(
                 due: (kind, false), tickets: primaryState.waiting.filter { $0.kind == kind }.map(\.id))
             primaryState.waiting.removeAll { $0.kind == kind }
-        } else if mayPlan, let now, primaryState.readAt != nil, let catalog = primaryState.catalog,
+        } else if mayPlan, let now, !primaryState.reads.isReading, let catalog = primaryState.catalog,
             catalog.archive != nil,
             let due = primaryState.planner.due(
                 catalog, primaryState.policy.schedule, at: .init(wall: now, steady: Self.seconds))
@@ -463,7 +451,7 @@ final class BackupScheduler {
         }
         // A read of the catalog that began before the backup ended would be outdated, so it is restarted.
         reading?.cancel()
-        primaryState.readAt = 0
+        primaryState.reads.restart()
         self.primaryState = primaryState
     }
 

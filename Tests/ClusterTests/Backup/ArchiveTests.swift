@@ -96,7 +96,7 @@ private struct ArchiveStory {
         try shell(
             "\(old.postgresBin)/pg_basebackup -h \(old.runtimeDirectory) -p 5433 -U matriarch_admin -c fast "
                 + "-D \(place)/base")
-        try archiveAll(on: old)
+        try cluster.archiveAll(on: old)
 
         try shell("chmod -R a-w \(place)")
         for row in 1...3 { try session.run("insert into treasure values (\(row)); select pg_switch_wal()") }
@@ -112,21 +112,8 @@ private struct ArchiveStory {
         let new = try #require(successor)
         try Session(new.database, within: .seconds(10)).run(
             "insert into treasure values (5)", within: Arena.timeout)
-        try archiveAll(on: new)
+        try cluster.archiveAll(on: new)
         #expect(try !new.command("events").output.contains("take a new base backup"))
-    }
-
-    /// Waits until the status says that the archive has all that is committed by now.
-    private func archiveAll(on node: ClusterNode) throws {
-        let session = try Session(node.database, within: .seconds(10))
-        let end = try #require(try session.value("select pg_switch_wal()"))
-        try cluster.until("the archive is complete up to \(end)", within: Arena.timeout) {
-            let status = (try? node.command("status", "--json").output) ?? ""
-            guard let lsn = status.firstMatch(of: #/"complete_to"[^}]*?([0-9A-F]+/[0-9A-F]+)/#)?.1 else {
-                return false
-            }
-            return (try? session.value("select '\(lsn)'::pg_lsn >= '\(end)'")) == "t"
-        }
     }
 
     private func restoredRows(by restoreCommand: String) throws -> String {
