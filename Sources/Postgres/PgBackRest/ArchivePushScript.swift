@@ -20,12 +20,15 @@ package struct ArchivePushScript {
     /// The name of the marker file that the script creates in a repository's local directory when a push to
     /// that repository failed but the push to the other repository succeeded.
     private static let skipName = "skipped"
+    /// The name of the file that is replaced each time that a repository stops being skipped.
+    private static let resumedName = "resumed"
     /// The command prefix that kills a push after 70 seconds. It is used with two repositories, so that a
     /// hanging repository can't delay archiving to the other one for longer.
     private static let timeout = "/usr/bin/timeout --foreground --signal=KILL 70 "
     /// pgBackRest's spool directory. It holds the results of asynchronous pushes until Postgres asks to
     /// archive those segments.
     private var spool: String { tool.directory + "/archive" }
+    private var resumedFile: String { "\(tool.directory)/\(Self.resumedName)" }
     private var logFile: String {
         let name = tool.directory.hasSuffix("-second") ? "archive-push-second" : "archive-push"
         return tool.instance.logFile(of: name) ?? tool.directory + "/archive-push.log"
@@ -40,8 +43,14 @@ package struct ArchivePushScript {
     package var isSkipped: Bool { Files.exists("\(tool.directory)/\(Self.skipName)") }
 
     package func resume() throws(SystemError) {
-        if isSkipped { try Files.removeDurably("\(tool.directory)/\(Self.skipName)") }
+        guard isSkipped else { return }
+        try Files.removeDurably("\(tool.directory)/\(Self.skipName)")
+        try Files.replace(resumedFile, "")
     }
+
+    /// A value that changes each time that archiving to this repository resumes; nil if it never has. Polling
+    /// `isSkipped` could miss a short outage, because the script also ends the skipping by itself.
+    package var lastResumption: Files.FileVersionStamp? { Files.stamp(resumedFile) }
 
     package func write() throws { try write(to: path, runner: "") }
 
@@ -51,7 +60,7 @@ package struct ArchivePushScript {
         for tool in [tool, second] {
             try ArchivePushScript(tool).write(to: "\(tool.directory)/\(Self.ownName)", runner: Self.timeout)
         }
-        let (own, skipped) = (Self.ownName, Self.skipName)
+        let (own, skipped, resumed) = (Self.ownName, Self.skipName, Self.resumedName)
         let text = """
             # Written by matriarchd. This script archives WAL to two repositories. If one of the two fails,
             # the script skips it until matriarchd resumes it, or until the other one fails.
@@ -69,7 +78,7 @@ package struct ArchivePushScript {
             fi
             test $second = untried && { /bin/sh "$other/\(own)" "$@"; second=$?; }
             test $second = 0 || exit $first
-            rm -f "$other/\(skipped)"
+            test -e "$other/\(skipped)" && mv -f "$other/\(skipped)" "$other/\(resumed)"
             : >"$one/\(skipped)"
 
             """

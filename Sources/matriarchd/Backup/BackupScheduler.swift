@@ -82,6 +82,7 @@ final class BackupScheduler {
     /// The last seen revision of the security settings. A new revision may have new access rules, which must
     /// be saved in the repository.
     private var securityRevision: Int?
+    private var lastResumption: Files.FileVersionStamp?
     private var isSubmitting = false
     private var isStopped = false
 
@@ -128,7 +129,7 @@ final class BackupScheduler {
         follow()
     }
 
-    /// Rereads the catalog, because the repository may differ from the recorded summary.
+    /// Rereads the catalog, because a member has found that it differs from the recorded summary.
     func readAgain() {
         primaryState?.reads.request()
         wake(in: 0)
@@ -175,6 +176,8 @@ final class BackupScheduler {
         guard let document = node.document, primaryState != nil else { return }
         let archive = node.status().archive
         let isPastFork = isPastFork(archive, document)
+        let isSkipped = ArchivePushScript(tool).isSkipped
+        checkForResumption()
         if reading == nil, let primaryState,
             primaryState.reads.isDue(at: Self.seconds) || (isPastFork && !primaryState.wasPastFork)
         {
@@ -183,12 +186,19 @@ final class BackupScheduler {
         primaryState?.catalog?.handleRestoreTestResult(document.backups(rank)?.verification)
         let isRecorded = record(over: document.backups(rank)?.record)
         if primaryState?.lookAt ?? .max <= Self.seconds { checkTimelines() }
-        let isSkipped = ArchivePushScript(tool).isSkipped
         pushNote(of: document, isSkipped: isSkipped)
         if backup == nil, primaryState?.attempt == nil, other?.isCopying != true {
             startBackup(mayPlan: archive != nil && !isSkipped)
         }
         wake(in: isRecorded && clock.verdict == .agreed && (isPastFork || archive?.failure != nil) ? 5 : 1)
+    }
+
+    /// Tells the read schedules of both repositories if archiving to this one has resumed since the last check.
+    private func checkForResumption() {
+        guard let latest = ArchivePushScript(tool).lastResumption, latest != lastResumption else { return }
+        lastResumption = latest
+        primaryState?.reads.archivingResumed(to: .own)
+        other?.primaryState?.reads.archivingResumed(to: .other)
     }
 
     private var isCopying: Bool { backup != nil && primaryState?.pushFailure == nil }
@@ -305,10 +315,10 @@ final class BackupScheduler {
             case .success:
                 self.primaryState?.catalog?.note = note
                 guard isSkipped else { return }
-                // Archiving has resumed. Rereading the catalog finds the gap in the WAL, and the backup that
-                // repairs the gap must not be delayed by the backoff from earlier failures.
+                // Archiving has resumed, so the catalog is reread and shows the gap in the WAL. The backup
+                // that repairs the gap must not be delayed by the backoff from earlier failures.
                 self.primaryState?.planner.forgetPause()
-                readAgain()
+                wake(in: 0)
             case .failure(let error) where isSkipped:
                 self.primaryState?.pushFailure =
                     "WAL is archived to only one of the two repositories: \(error)"
@@ -357,7 +367,7 @@ final class BackupScheduler {
         switch result {
         case .success(let catalog):
             (primaryState.catalog, primaryState.readingFailure) = (catalog, nil)
-            primaryState.reads.succeeded(at: Self.seconds, hasArchive: catalog.archive != nil)
+            primaryState.reads.succeeded(at: Self.seconds, with: catalog)
         case .failure(let error):
             (primaryState.catalog, primaryState.readingFailure) = (nil, "\(error)")
             primaryState.reads.failed(at: Self.seconds)
