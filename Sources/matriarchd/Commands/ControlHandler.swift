@@ -376,7 +376,8 @@ final class ControlHandler: ControlServerDelegate {
         if let text = call.arguments[.for] {
             guard let read = UnitValueFormat.parsed(text), read >= .seconds(1) else {
                 let right =
-                    "a duration such as 1h, from 1s to \(UnitValueFormat.text(UnitValueFormat.longest))"
+                    "a duration such as 30min or 1h, from 1s to "
+                    + UnitValueFormat.text(UnitValueFormat.longest)
                 return call.fail(.usage, "--for \(text): must be \(right)")
             }
             length = read

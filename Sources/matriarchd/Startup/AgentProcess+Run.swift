@@ -151,8 +151,8 @@ extension AgentProcess {
             case .unable(let reason):
                 for line in reason.split(separator: "\n") { Log.error("SIGUSR2: \(line)") }
                 Log.error(
-                    "SIGUSR2: the agent was not replaced, because the installed matriarchd binary would "
-                        + "not start; the running agent continues",
+                    "SIGUSR2: the agent was not replaced, because a new agent would not start for the "
+                        + "reasons above; the running agent continues",
                     [StartOutcome.refused.field])
             }
         }
