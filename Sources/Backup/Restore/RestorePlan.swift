@@ -123,7 +123,7 @@ private struct RestoreBackupSelector {
         }
         if mark == nil, catalog.openGap == nil { return nil }
         let what = mark.map { "the current WAL position, \($0.lsn)," } ?? "the end of the archive"
-        throw refusal(what, nearest: end(of: last))
+        throw refusal(what, after: last, nearest: end(of: last))
     }
 
     func choice(for lsn: LSN) throws(BackupError) -> Choice {
@@ -134,7 +134,8 @@ private struct RestoreBackupSelector {
         if let choice = catalog.choice(forLSN: lsn) { return choice }
         let edges = catalog.spans.flatMap { [$0.from.lsn, $0.to.lsn] }
         let nearest = edges.min { $0.behind(lsn) + lsn.behind($0) < $1.behind(lsn) + lsn.behind($1) }
-        throw refusal("\(lsn)", nearest: "--to-lsn \(nearest ?? last.to.lsn)")
+        let earlier = catalog.spans.last { $0.to.lsn < lsn }
+        throw refusal("\(lsn)", after: earlier, nearest: "--to-lsn \(nearest ?? last.to.lsn)")
     }
 
     func choice(for time: RestoreTime) throws(BackupError) -> Choice {
@@ -156,7 +157,8 @@ private struct RestoreBackupSelector {
         let nearest = edges.min {
             abs($0.0.microseconds - time.microseconds) < abs($1.0.microseconds - time.microseconds)
         }
-        throw refusal("\(time)", nearest: nearest?.1 ?? end(of: last))
+        let earlier = catalog.spans.last { lastTime(of: $0) < time }
+        throw refusal("\(time)", after: earlier, nearest: nearest?.1 ?? end(of: last))
     }
 
     private func lastTime(of span: BackupCatalog.RestorableRange) -> RestoreTime {
@@ -171,8 +173,15 @@ private struct RestoreBackupSelector {
         "--to-lsn \(span.to.lsn), archived at \(RestoreTime(seconds: span.to.time))"
     }
 
-    private func refusal(_ what: String, nearest: String) -> BackupError {
-        let reasons = [catalog.gaps.last?.description, mark?.failure].compactMap { $0 }.map { "; " + $0 }
+    /// - Parameter span: The last restorable range before the target; nil if the target precedes all ranges.
+    ///   The error names only a gap between that range and the next, because no other gap is in the way.
+    private func refusal(_ what: String, after span: BackupCatalog.RestorableRange?, nearest: String)
+        -> BackupError
+    {
+        let start = span?.to.lsn ?? .zero
+        let next = catalog.spans.first { $0.from.lsn >= start }?.from.lsn
+        let gap = catalog.gaps.first { $0.from >= start && $0.to <= next ?? $0.to }
+        let reasons = [gap?.description, mark?.failure].compactMap { $0 }.map { "; " + $0 }
         let middle = reasons.isEmpty ? ": the" : reasons.joined() + ". The"
         return BackupError(
             "a restore to \(what) is not possible\(middle) nearest possible target is \(nearest)")

@@ -90,15 +90,12 @@ struct RestoreReplay {
                 try tablespaces.redirect(createdAt: record)
             } else if log.says("maximum number of prepared transactions"), preparedLimit < Self.mostPrepared {
                 preparedLimit = min(preparedLimit * 16, Self.mostPrepared)
-            } else if case .time(let time) = plan.goal, let end = plan.lastArchived,
+            } else if case .time = plan.goal, let end = plan.lastArchived,
                 log.says("recovery ended before configured"), Self.end(of: log, control) ?? .zero >= end
             {
                 // Postgres treats a target time as reached only when it finds a later commit. The archive has
                 // none, so the replay is repeated with the end of the archive as its target.
                 plan.goal = .endOfArchive(end)
-                outcome.notes.append(
-                    "the restore includes every archived transaction, because none is later than the "
-                        + "target, \(time)")
             } else {
                 try RestoreTablespaces.unlock(in: instance.dataDirectory)
                 try checkTargetReached(log, exit, control)
@@ -107,10 +104,19 @@ struct RestoreReplay {
         }
     }
 
-    /// Returns a warning if the replay to a target time stopped too early because a timestamp in the WAL was
-    /// out of order, or if this could not be checked. Returns nil otherwise. Call this method after `run`.
+    /// Returns a warning if the replay to a target time may have stopped too early: because the archive
+    /// ended, because a timestamp in the WAL was out of order, or because this could not be checked. Returns
+    /// nil otherwise. Call this method after `run`.
     func earlyStop(after lastCommit: RestoreTime?, _ isWanted: () -> Bool) -> String? {
-        guard case .time(let target) = plan.goal else { return nil }
+        guard case .time(let target) = restore.plan.goal else { return nil }
+        if case .endOfArchive = plan.goal {
+            // The repository records when a segment arrived, which can be long after the segment was
+            // completed. So only a later transaction would prove that the archive reaches the target.
+            return "could not verify that the archive reaches the target, \(target), because it has no later "
+                + "transaction. The restore includes every archived transaction, but lacks any that were "
+                + "committed and not yet archived. Check that the restored data has the last changes that "
+                + "you expect"
+        }
         var order = MissedCommitDetector(target: target, lastRestored: lastCommit ?? plan.consistentAt)
         do { try UnrestoredWALReader(restore).read(into: &order, isWanted) } catch {
             return order.warning

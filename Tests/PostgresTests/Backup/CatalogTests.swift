@@ -1,3 +1,4 @@
+import FoundationEssentials
 import Platform
 import Supervision
 import TestSupport
@@ -110,6 +111,29 @@ struct MadeUpArchive {
         let places = [archive.lsn(3, 0xFF), archive.lsn(4, 0xFF), archive.lsn(4, 0x100), archive.lsn(8, 8)]
         #expect(places.map { catalog.choice(forLSN: $0)?.backup.label } == [nil, "3", "4", nil])
         #expect(catalog.latestChoice?.backup.label == "9")
+    }
+
+    @Test("A refused restore names a gap only if that gap is in the way")
+    func refusal() throws {
+        var archive = MadeUpArchive()
+        archive.add([3, 4, 6, 7, 9, 10])
+        for number: UInt64 in [3, 6, 9] { archive.backUp(in: number) }
+        let catalog = try archive.catalog()
+        let source = try JSONDecoder().decode(
+            RestoreSource.self, from: Data(#"{"location":"/backups","stanza":"main","forks":[]}"#.utf8))
+        let cases: [(segment: UInt64, missing: String?)] = [
+            (1, nil), (5, "000000010000000000000005"), (8, "000000010000000000000008"), (12, nil),
+        ]
+        for (segment, missing) in cases {
+            let time = RestoreTime(seconds: Int64(segment) * 100 + 50)
+            for target in [RestoreTarget.time(time), .position(archive.lsn(segment, 8))] {
+                let error = try #require(throws: BackupError.self) {
+                    try RestorePlan(to: target, from: source, in: catalog)
+                }
+                let named = error.description.firstMatch(of: #/lacks (\w+)/#).map { String($0.1) }
+                #expect(named == missing, "\(error)")
+            }
+        }
     }
 
     @Test("WAL that the primary has archived must be there, and so must a backup's own")
