@@ -70,7 +70,19 @@ extension RealPostgres {
                 let replay = try halt("startup recovering", on: slow)
                 try trial.writesGoOn()
                 try old.losePower()
-                try cluster.until(.primary(is: quick.name), seenBy: [quick], within: Arena.timeout)
+                // The signal may have stopped replay while it held a lock. Postgres then answers no query,
+                // which simulates a hang and not slow replay. In that case replay is stopped a moment later.
+                var timeouts = 0
+                try cluster.until("\(quick.name) is the writable primary", within: Arena.timeout) {
+                    let count = slow.log().ranges(of: "warning: Postgres does not answer").count
+                    if count > timeouts {
+                        timeouts = count
+                        Processes.signal(SIGCONT, replay)
+                        pause(.milliseconds(2))
+                        Processes.signal(SIGSTOP, replay)
+                    }
+                    return (try? quick.view()).map { $0.primary == quick.name && $0.writable } == true
+                }
                 try trial.writesGoOn()
                 Processes.signal(SIGCONT, replay)
                 try cluster.until(.counted(1), seenBy: [quick], within: Arena.timeout)
