@@ -134,7 +134,12 @@ extension Node {
         return postgres.applied?.savesSpace == true && space.isCheckpointDue(at: now)
     }
 
-    mutating func watchDiskSpace() { space.observe(margin: ownFullness?.margin) }
+    mutating func watchDiskSpace() {
+        space.observe(margin: ownFullness?.margin)
+        if space.isFilling { space.observe(areStandbysShort: areStandbysShort, at: now) }
+    }
+
+    private var areStandbysShort: Bool { standbyFullness.contains { $0.margin <= Node.sharedMargin } }
 
     /// A warning that says how full the local disk is, how soon it will reach the limit, and what is growing.
     /// It is nil while the disk has enough free space.
@@ -171,9 +176,12 @@ extension Node {
 
     /// The possible targets of a switchover, if every standby's disk is far from the limit. Otherwise the
     /// list is empty, because the cluster would stay read-only after the switchover.
+    ///
+    /// The list is also empty just after the standbys have gained room. The members remove old WAL at slightly
+    /// different times, and that difference must not cause a switchover.
     var roomierSuccessors: [MemberID] {
+        guard !areStandbysShort, !space.mayCatchUpWithStandbys(at: now) else { return [] }
         let standbys = standbyFullness
-        guard standbys.allSatisfy({ $0.margin > Node.sharedMargin }) else { return [] }
         return successors.filter { member in
             standbys.contains { $0.disk.member == member } && !hasMuchToReplay(member)
                 && slotsLeft(behindBy: member) == nil

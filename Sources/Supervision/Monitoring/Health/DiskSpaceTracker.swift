@@ -90,6 +90,9 @@ struct DiskSpaceTracker: Sendable {
     private static let span = Duration.seconds(300)
     private static let roundInterval = Duration.seconds(10)
     private static let checkpointInterval = Duration.seconds(60)
+    /// The time that a primary gets to free its own WAL after the standbys have gained room. It covers the
+    /// wait for the next cleanup, and that cleanup's checkpoint.
+    private static let catchUpTime = roundInterval * 2
 
     private(set) var isFilling = false
     /// Whether this member saves space by retaining as little WAL as possible. This stays true longer than
@@ -101,6 +104,9 @@ struct DiskSpaceTracker: Sendable {
     var full = FullDiskCloneState()
     private var lastRound: (end: Instant, took: Duration)?
     private var lastCheckpoint: Instant?
+    private var areStandbysShort = false
+    /// The time at which the standbys last gained room; nil if that has not happened while this disk filled.
+    private var standbysRelievedAt: Instant?
     private var samples: (older: DiskUsageSample, newer: DiskUsageSample, last: DiskUsageSample)?
 
     mutating func measured(_ disk: DiskUse?, at now: Instant) {
@@ -123,7 +129,21 @@ struct DiskSpaceTracker: Sendable {
         let margin = margin ?? .max
         isFilling = margin <= 10 || isFilling && margin < 15
         isSaving = isFilling || isSaving && margin < 25
-        if !isFilling { (survey, lastRound, lastCheckpoint) = (nil, nil, nil) }
+        guard !isFilling else { return }
+        (survey, lastRound, lastCheckpoint) = (nil, nil, nil)
+        (areStandbysShort, standbysRelievedAt) = (false, nil)
+    }
+
+    /// Records whether any standby's disk is near the limit. When the standbys gain room, they have usually
+    /// removed WAL that this member can remove too, so its next cleanup forces a checkpoint.
+    mutating func observe(areStandbysShort: Bool, at now: Instant) {
+        if self.areStandbysShort, !areStandbysShort { (standbysRelievedAt, lastCheckpoint) = (now, nil) }
+        self.areStandbysShort = areStandbysShort
+    }
+
+    /// Returns whether the standbys gained room so recently that this member may be about to gain it too.
+    func mayCatchUpWithStandbys(at now: Instant) -> Bool {
+        standbysRelievedAt.map { now - $0 < Self.catchUpTime } ?? false
     }
 
     mutating func roundEnded(_ plan: DiskCleanupPlan, finding: DiskSurvey?, begun: Instant, at now: Instant) {
