@@ -198,7 +198,15 @@ public struct Node: Sendable {
         return effects
     }
 
-    mutating func emit(_ effect: NodeEffect) { effects.append(effect) }
+    /// Queues an effect. Every message of a machine that knows it is a duplicate is marked as such, because a
+    /// peer that has just restarted may have no other way to tell that machine from its original.
+    mutating func emit(_ effect: NodeEffect) {
+        guard duplicates.original != nil, case .send(var envelope, let destination) = effect else {
+            return effects.append(effect)
+        }
+        envelope.isFromDuplicate = true
+        effects.append(.send(envelope, to: destination))
+    }
 
     /// Emits an effect that terminates this node (`.exit` or `.startOver`), unless one was already emitted.
     mutating func end(with effect: NodeEffect) {

@@ -226,9 +226,7 @@ extension Node {
     mutating func sendDuplicateHeartbeat() {
         connectPeers(document)
         guard joining.takeTurnToAsk(every: .seconds(1), at: now) else { return }
-        var envelope = PeerMessage(cluster: clusterID, body: .news)
-        envelope.isFromDuplicate = true
-        emit(.send(envelope, to: .everyone))
+        send(.news, to: .everyone)
     }
 
     /// The message that refuses `matriarch quorum force` on this duplicate machine because its original
