@@ -36,6 +36,14 @@ struct SwarmTests {
         #expect(outcome.violation == nil && outcome.events < 200_000)
     }
 
+    @Test func aRestartedMemberStoresNothingOfAKnownDuplicate() {
+        #expect(simulation(757_786_405, minutes: 2, setup: .clones).run().violation == nil)
+    }
+
+    @Test(.tags(.longSweep)) func theAllowedLagAppliesAfterAnInterruptedPromotion() {
+        #expect(simulation(757_786_471, minutes: 10).run().violation == nil)
+    }
+
     @Test func aFreezeCountsWhoseAnswerIsOlderThanAnAbandonedUpgrade() {
         #expect(regression(158_424_434, minutes: 2).run().violation == nil)
     }

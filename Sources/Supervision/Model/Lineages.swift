@@ -72,8 +72,8 @@ extension ClusterDocument {
     /// Whether `position` is on a timeline that is still only reserved for `member`. This means that the
     /// member's promotion began, but its success was never recorded.
     ///
-    /// No other member can be more advanced, because `member` has the parent timeline's WAL up to the fork,
-    /// and no client wrote after the fork.
+    /// `member` has the parent timeline's WAL up to the fork, and no client wrote on the new timeline. With
+    /// asynchronous replication, another member may have WAL of the parent timeline from after the fork.
     public func isOnUnconfirmedTimeline(_ position: WALPosition, of member: MemberID) -> Bool {
         guard let lineage = currentLineage, lineage.status == .reserved else { return false }
         return lineage.member == member && lineage.timeline == position.timeline

@@ -66,6 +66,13 @@ struct PromotionChecker: Checker {
             guard case .frozen(let theirs) = answer.answer.verdict, answer.answer.dataState == .valid,
                 document.isFresher(theirs, than: mine), isInHistory(theirs, of: answer.from, before)
             else { continue }
+            // No client has written on the timeline of an unfinished promotion. So in asynchronous mode, a
+            // member that is further along the parent timeline holds all of that WAL's writes.
+            if !before.durability.isQuorum, before.isOnUnconfirmedTimeline(theirs, of: answer.from),
+                before.currentLineage?.parent == mine.timeline, mine.lsn > theirs.lsn
+            {
+                continue
+            }
             // A member that can't be promoted gives up its data within the allowed lag; pulling comes later.
             let isWithinLag = mine.lsn.behind(theirs.lsn) <= document.maximumLagOnFailover
             if answer.answer.unpromotable != nil, isWithinLag { continue }

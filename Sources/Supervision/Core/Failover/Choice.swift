@@ -69,11 +69,14 @@ extension Node {
                 "before a promotion, a majority of the voters must stop replication and report their "
                     + "WAL position; waiting for \(missing(document, promotion))")
         }
-        let positions = frozenPositions(document, promotion)
+        let isBound = document.durability.isQuorum && override == nil
+        var positions = frozenPositions(document, promotion)
+        if !isBound, override == nil, let member = overtakenMember(among: positions, document, promotion) {
+            positions.removeAll { $0.0 == member }
+        }
         let best = freshest(positions, document)
         let able = positions.filter { isEligible($0.0, document, promotion, override) }
         let eligible = successor(among: able, document, promotion)
-        let isBound = document.durability.isQuorum && override == nil
         if isBound, let reason = missingSyncMembers(positions, document, promotion) {
             return .wait(reason)
         }
@@ -117,6 +120,23 @@ extension Node {
                     + "ago. Waiting a few seconds for it to do so")
         }
         return .promote(eligible.member)
+    }
+
+    /// Returns the member whose unfinished promotion must not be continued, or nil if there is none.
+    ///
+    /// With asynchronous replication, that member may have been chosen while a member with more WAL was
+    /// unreachable. If the other member is back, and continuing would lose more than
+    /// `maximum_lag_on_failover`, the choice is made again without the unfinished promotion. No client has
+    /// written on its timeline, so nothing is lost by that.
+    private func overtakenMember(
+        among frozen: [(MemberID, WALPosition)], _ document: ClusterDocument, _ promotion: PromotionProgress
+    ) -> MemberID? {
+        guard let (member, position) = frozen.first(where: { document.isOnUnconfirmedTimeline($1, of: $0) }),
+            let other = document.freshest(of: frozen.filter { $0.0 != member }),
+            other.position.lsn > position.lsn
+        else { return nil }
+        let lag = position.lsn.behind(furthestKnown(other.position, document, promotion).lsn)
+        return lag > document.maximumLagOnFailover ? member : nil
     }
 
     /// Returns the member of `frozen` that has the most WAL, or nil if the list is empty. `isPreferred`
@@ -321,7 +341,9 @@ extension Node {
         for line in promotion.answers {
             guard let position = line.answer.lastPrimary, document.historyRelation(of: position) == .current
             else { continue }
-            if document.isFresher(position, than: known) { known = position }
+            // The LSNs are compared too, because a position on the timeline of an unfinished promotion is
+            // "fresher" than all of the primary's WAL, however much of that WAL it lacks.
+            if document.isFresher(position, than: known) || position.lsn > known.lsn { known = position }
         }
         // The member that was promoted to the current timeline had at least the WAL up to the timeline's
         // switch LSN, whether or not it ever reported that position.
