@@ -193,7 +193,7 @@ final class BackupScheduler {
         wake(in: isRecorded && clock.verdict == .agreed && (isPastFork || archive?.failure != nil) ? 5 : 1)
     }
 
-    /// Tells the read schedules of both repositories if archiving to this one has resumed since the last check.
+    /// Tells both repositories' read schedules if archiving to this one has resumed since the last check.
     private func checkForResumption() {
         guard let latest = ArchivePushScript(tool).lastResumption, latest != lastResumption else { return }
         lastResumption = latest

@@ -70,10 +70,8 @@ extension Node {
                     + "WAL position; waiting for \(missing(document, promotion))")
         }
         let isBound = document.durability.isQuorum && override == nil
-        var positions = frozenPositions(document, promotion)
-        if !isBound, override == nil, let member = overtakenMember(among: positions, document, promotion) {
-            positions.removeAll { $0.0 == member }
-        }
+        let overtaken = isBound || override != nil ? nil : overtakenMember(document, promotion)
+        let positions = frozenPositions(document, promotion).filter { $0.0 != overtaken }
         let best = freshest(positions, document)
         let able = positions.filter { isEligible($0.0, document, promotion, override) }
         let eligible = successor(among: able, document, promotion)
@@ -128,9 +126,8 @@ extension Node {
     /// unreachable. If the other member is back, and continuing would lose more than
     /// `maximum_lag_on_failover`, the choice is made again without the unfinished promotion. No client has
     /// written on its timeline, so nothing is lost by that.
-    private func overtakenMember(
-        among frozen: [(MemberID, WALPosition)], _ document: ClusterDocument, _ promotion: PromotionProgress
-    ) -> MemberID? {
+    private func overtakenMember(_ document: ClusterDocument, _ promotion: PromotionProgress) -> MemberID? {
+        let frozen = frozenPositions(document, promotion)
         guard let (member, position) = frozen.first(where: { document.isOnUnconfirmedTimeline($1, of: $0) }),
             let other = document.freshest(of: frozen.filter { $0.0 != member }),
             other.position.lsn > position.lsn

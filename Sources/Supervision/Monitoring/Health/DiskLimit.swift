@@ -177,8 +177,8 @@ extension Node {
     /// The possible targets of a switchover, if every standby's disk is far from the limit. Otherwise the
     /// list is empty, because the cluster would stay read-only after the switchover.
     ///
-    /// The list is also empty just after the standbys have gained room. The members remove old WAL at slightly
-    /// different times, and that difference must not cause a switchover.
+    /// The list is also empty just after the standbys have gained room. The members remove old WAL at
+    /// slightly different times, and that difference must not cause a switchover.
     var roomierSuccessors: [MemberID] {
         guard !areStandbysShort, !space.mayCatchUpWithStandbys(at: now) else { return [] }
         let standbys = standbyFullness
