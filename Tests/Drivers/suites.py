@@ -6,7 +6,9 @@ MODE, which is that of `proxy_sessions`, they may differ as docs/internals/testi
 number of switchovers during the run, by default 1.
 """
 
+import asyncio
 import contextlib
+import gc
 import json
 import os
 import re
@@ -92,17 +94,36 @@ EXCUSES = {
         (TERMINATE_BY_ID, SURVIVED),
     ],
 }
-# asyncio reports the error of a task when it collects the task, which may be in a later test.
-LOST_TASK = re.compile(
-    r"Task exception was never retrieved:\n.* coro=<(\w+)\.(\w+)\.<locals>"
-)
+
+
+def remove_leftovers(test):
+    """Removes the tables, types and tasks of a test of asyncpg whose session was terminated.
+
+    Such a test can't drop what it has created, and does not await its tasks. Both would fail later tests.
+    """
+    while True:
+        # The next switchover may terminate this session too.
+        with contextlib.suppress(psycopg.errors.AdminShutdown), psycopg.connect() as db:
+            db.execute("DROP SCHEMA public CASCADE; CREATE SCHEMA public")
+            db.execute("GRANT USAGE ON SCHEMA public TO PUBLIC")
+            db.commit()
+            break
+    loop = getattr(test.cls, "loop", None)
+    # asyncio reports an error that nobody has read when it collects the task, in whatever test runs then.
+    for task in gc.get_objects():
+        if issubclass(type(task), asyncio.Future) and task.get_loop() is loop:
+            if not task.done() and not loop.is_closed():
+                task.cancel()
+            if task.done() and not task.cancelled():
+                task.exception()
 
 
 class Watch:
     """Notes each test's outcome, and whether its driver has got a 57P01. asyncpg shows that to nobody."""
 
-    def __init__(self):
+    def __init__(self, driver):
         self.outcomes, self.is_told, self.group_told = {}, False, None
+        self.driver, self.last_test = driver, None
         receive = asyncpg.protocol.Protocol.data_received
         make = psycopg.errors.AdminShutdown.__init__
 
@@ -119,7 +140,9 @@ class Watch:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item):
-        self.is_told = False
+        if self.is_told and self.driver == "asyncpg":
+            remove_leftovers(self.last_test)
+        self.is_told, self.last_test = False, item
         # All tests of psycopg share this connection.
         for shared in item._fixtureinfo.name2fixturedefs.get("svcconn", ()):
             if shared.cached_result and getattr(
@@ -151,7 +174,7 @@ def run(room, driver, result):
     words = ["-q", "--timeout=60", "--tb=short", "-o", f"cache_dir={result}.cache"]
     # A test that has failed leaves its connection open, and the warning would fail a later one.
     words += ["-W", "ignore::pytest.PytestUnraisableExceptionWarning"]
-    watch = Watch()
+    watch = Watch(driver)
     # The suites leave files behind.
     tempfile.tempdir = os.environ["TMPDIR"] = str(Path(result).parent)
     os.chdir(Path(room, driver))
@@ -159,12 +182,6 @@ def run(room, driver, result):
     with open(os.devnull, "w") as nowhere, contextlib.redirect_stdout(nowhere):
         pytest.main([*words, *WORDS[driver]], plugins=[watch])
     Path(result).write_text(json.dumps(watch.outcomes))
-
-
-def has_task_of_ended_test(name, text, found):
-    file = name.partition("::")[0]
-    owners = [f"{file}::{group}::{test}" for group, test in LOST_TASK.findall(text)]
-    return bool(owners) and all(owner in found and found[owner][2] for owner in owners)
 
 
 def is_excused(name, text, mode):
@@ -186,7 +203,6 @@ def compare(direct, other, mode=None, switchovers=1):
         result, text, is_told, *_ = found.get(name, ("missing", "", False))
         if result in (outcome, "passed"):
             continue
-        is_told = is_told or has_task_of_ended_test(name, text, found)
         if mode and (is_told or ENDED.search(text)):
             ended.append(name)
         elif mode and is_excused(name, text, mode):
