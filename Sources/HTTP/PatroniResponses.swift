@@ -32,7 +32,8 @@ enum PatroniResponses {
             xlog: PatroniNodeResponse.Positions(
                 location: isPrimary ? line?.lsn?.bytes : nil,
                 received: isPrimary ? nil : line?.lsn?.bytes,
-                replayed: isPrimary ? nil : replayed(report, line)),
+                replayed: isPrimary ? nil : replayed(report, line),
+                paused: isPrimary ? nil : line.map { $0.isReplayPaused == true }),
             replicationState: report.replicationState, lagBytes: report.lagBytes,
             syncStandby: !isPrimary && report.copy == .required ? true : nil,
             quorumStandby: isPrimary || report.copy == .uncounted ? nil : true,
@@ -166,9 +167,10 @@ private struct PatroniNodeResponse: Encodable, Equatable {
         let location: UInt64?
         let received: UInt64?
         let replayed: UInt64?
+        let paused: Bool?
 
         enum CodingKeys: String, CodingKey {
-            case location
+            case location, paused
             case received = "received_location"
             case replayed = "replayed_location"
         }

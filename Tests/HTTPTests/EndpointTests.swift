@@ -99,6 +99,17 @@ struct EndpointTests {
         #expect(text.contains(#""role":"primary""#) && !text.contains(#"_standby":true"#), "\(text)")
     }
 
+    @Test("A standby reports whether its replay is paused", arguments: [false, true])
+    func pausedReplay(_ isPaused: Bool) throws {
+        var report = NodeState.quorumStandby.report
+        let own = try #require(report.status.members.firstIndex { $0.name == report.status.node })
+        report.status.members[own].isReplayPaused = isPaused ? true : nil
+        let request = HTTPRequest(path: "/patroni", arguments: [], now: BootClock.now())
+        let body = try #require(Endpoints.find("/patroni")?.answer(report, request).body)
+        let text = String(decoding: body, as: UTF8.self)
+        #expect(text.contains(#""paused":\#(isPaused)"#), "\(text)")
+    }
+
     @Test("What scripts read of Patroni's JSON is there")
     func patroniDocuments() throws {
         let primary = String(decoding: try #require(Self.ask(.primary, "/patroni")?.body), as: UTF8.self)
