@@ -42,7 +42,7 @@ struct PgBackRestSystemInfo {
             let said = (stanzas.first?.repo?.first?.status ?? stanzas.first?.status)?.message ?? "no stanza"
             let words = said.split(whereSeparator: \.isWhitespace).joined(separator: " ")
             let advice = words.hasPrefix("missing stanza") ? PgBackRest.adviceOnEmptiness : ""
-            throw BackupError("the backup repository can't be read: pgBackRest: \(words)\(advice)")
+            throw BackupError("pgBackRest reports an error in the backup repository: \(words)\(advice)")
         }
         return Dictionary(grouping: stanza.db.sorted { $0.id < $1.id }, by: \.systemIdentifier).values
             .map { PgBackRestSystemInfo($0, of: stanza) }.sorted { $0.archive.number < $1.archive.number }
