@@ -91,7 +91,8 @@ struct DiskSpaceTracker: Sendable {
     private static let roundInterval = Duration.seconds(10)
     private static let checkpointInterval = Duration.seconds(60)
     /// The time that a primary gets to free its own WAL after the standbys have gained room. It covers the
-    /// wait for the next cleanup, and that cleanup's checkpoint.
+    /// wait for the next cleanup, and that cleanup's checkpoint. The time is fixed because clients can't
+    /// write meanwhile: if the checkpoint takes longer, a switchover serves them sooner.
     private static let catchUpTime = roundInterval * 2
 
     private(set) var isFilling = false
